@@ -60,12 +60,14 @@ function action(verb, name, effect, path, replicas) {
 
 /**
  * @param {Service} service
- * @param {string | null | undefined} previous image of the version before this one
+ * @param {{ previous: string | null, rollback: string[] } | undefined} details the image of the version to go back to, and what else differs
  */
-export function serviceActions(service, previous) {
+export function serviceActions(service, details) {
+  const previous = details?.previous;
   const { name, replicas } = service;
   const path = `/api/services/${service.id}`;
-  const back = `Its tasks get the settings from before the last update, with the image ${withoutDigest(previous ?? "")}.`;
+  const changes = details?.rollback.length ? `This changes: ${details.rollback.join("; ")}.` : "Its settings are the same.";
+  const back = harmless(`It goes back to the last version that ran, with the image ${withoutDigest(previous ?? "")}. ${changes}`);
   return [
     service.mode === "replicated" && action("Scale", name, `It has ${replicas} now.`, `${path}/replicas`, replicas ?? 0),
     action("Restart", name, "All tasks are replaced, as in an update.", `${path}/restart`),

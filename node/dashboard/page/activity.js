@@ -22,6 +22,8 @@ import { harmless } from "./format.js";
  * @property {{ ID: string, Attributes?: Record<string, string> }} Actor
  */
 
+/** Age of the oldest event that a new page shows, in seconds. */
+export const EVENTS_SINCE = 900;
 /** Entries that the list keeps. */
 const KEPT = 60;
 /** Time within which entries of one kind are combined: a thousand nodes may join at once. */
@@ -71,12 +73,20 @@ export class Activity {
 
   /** @param {EngineEvent} event */
   addEvent(event) {
-    const { name, change, isBad } = describe(event);
-    this.add(event.timeNano / 1e6, `${event.Type} ${change}`, `${name} ${change}`, isBad);
+    // Other events of volumes belong to one node.
+    if (event.Type !== "volume" || /^(backup|move)/.test(event.Action)) {
+      const { name, change, isBad } = describe(event);
+      this.add(event.timeNano / 1e6, `${event.Type} ${change}`, `${name} ${change}`, isBad);
+    }
   }
 
-  show() {
-    const rows = this.entries.map(({ time, text, count, isBad }) => {
+  /** @param {import("./services.js").Release[]} releases have no events */
+  show(releases) {
+    const ofReleases = releases.map(({ Stack, Number, State, Since, Error }) => {
+      return { time: Date.parse(Since), text: `${Stack}: release ${Number} is ${State}`, count: 1, isBad: Boolean(Error) };
+    });
+    const recent = ofReleases.filter(({ time }) => Date.now() - time < EVENTS_SINCE * 1000);
+    const rows = [...this.entries, ...recent].sort((a, b) => b.time - a.time).map(({ time, text, count, isBad }) => {
       const moment = new Date(time);
       const clock = moment.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });
       const words = harmless(count > 1 ? `${text}, and ${count - 1} more` : text);
@@ -93,11 +103,11 @@ export class Activity {
  */
 export function describe(event) {
   const attributes = event.Actor.Attributes ?? {};
-  const name = attributes.name || event.Actor.ID.slice(0, 12);
+  const name = attributes.name || (event.Type === "volume" ? event.Actor.ID : event.Actor.ID.slice(0, 12));
   const update = attributes["updatestate.new"];
   const value = attributes["state.new"] ?? attributes["availability.new"] ?? attributes["role.new"];
   const replicas = attributes["replicas.new"];
-  let change = ACTIONS[event.Action] ?? event.Action;
+  let change = ACTIONS[event.Action] ?? event.Action.replace(":", "");
   if (update) {
     change = update.startsWith("rollback") ? update.replace("_", " ") : `update ${UPDATES[update] ?? update}`;
   } else if (event.Type === "node" && value) {
@@ -105,6 +115,6 @@ export function describe(event) {
   } else if (replicas) {
     change = `scaled to ${replicas}`;
   }
-  const isBad = value === "down" || update === "paused" || update === "rollback_paused";
+  const isBad = value === "down" || update === "paused" || update === "rollback_paused" || /failed|overdue/.test(event.Action);
   return { name: event.Type === "service" || event.Type === "node" ? name : `${event.Type} ${name}`, change, isBad };
 }

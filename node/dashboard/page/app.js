@@ -2,7 +2,7 @@
 //!
 //! Everything that users named is written as text, never as markup (`dom.js`).
 
-import { Activity } from "./activity.js";
+import { Activity, EVENTS_SINCE } from "./activity.js";
 import { RUNNING, ofService } from "./colors.js";
 import { h, patch } from "./dom.js";
 import { address, harmless, number, placeOf } from "./format.js";
@@ -12,9 +12,10 @@ import { TaskMap } from "./map.js";
 import { Model } from "./model.js";
 import { nodeView } from "./node.js";
 import { showOverview } from "./overview.js";
-import { problemsOf } from "./problems.js";
+import { PROBLEMS_EVERY, markServices } from "./problems.js";
 import { Answers, RequestError, request, stream } from "./requests.js";
 import { serviceView } from "./service.js";
+import { latestReleases } from "./services.js";
 import { element, logIn, sleep, visible } from "./surroundings.js";
 
 /**
@@ -39,8 +40,6 @@ const LISTS_EVERY = 250;
 const EVENTS_EVERY = 2000;
 /** The same while they do not. Each request may cost a login, if the daemon is reached through ssh. */
 const EVENTS_QUIET = 10_000;
-/** Age of the oldest event that a new page shows, in seconds. */
-const EVENTS_SINCE = 900;
 
 /** Time after which the view is shown again without a change, for ages and usage. */
 const TICK = 1000;
@@ -140,8 +139,10 @@ function showView() {
     colorOf: (service) => ofService(service.number, map.painter.isDark)[RUNNING] ?? "",
     mayChange: () => isReadOnly === false,
   };
-  const problems = problemsOf(model);
-  const serious = problems.filter((problem) => !problem.isMild).length;
+  /** @type {import("./problems.js").ProblemList | undefined} */
+  const problems = answers.get("/api/problems", PROBLEMS_EVERY);
+  markServices(model, problems);
+  const serious = problems?.Problems.filter((problem) => !problem.Mild).length ?? 0;
   document.title = [serious > 0 && `(${serious})`, place.kind !== "nodes" && harmless(place.name), "wsw"].filter(Boolean).join(" ");
   element("read-only").hidden = !isReadOnly;
   showTotals();
@@ -156,7 +157,7 @@ function showView() {
   }
   if (isOverview) {
     showOverview(page, problems);
-    activity.show();
+    activity.show(latestReleases(page));
   } else {
     const missing = h("p.more", {}, `The swarm has no ${harmless(place.name)}. `, h("a", { href: "#/" }, "To the overview"));
     patch(element("view"), service ? serviceView(page, service) : node ? nodeView(page, node) : missing);
@@ -170,8 +171,8 @@ function showTotals() {
   const running = counts.reduce((sum, it) => sum + it.running, 0);
   const totals = /** @type {const} */ ([
     ["Nodes", nodes.filter((node) => node.state === "ready").length, nodes.length],
-    ["Services", services.filter((service) => !service.problem).length, services.length],
-    ["Tasks", running, counts.reduce((sum, it) => sum + it.starting + it.waiting, running)],
+    ["Services", services.filter((service) => !service.problem && !service.other).length, services.length],
+    ["Tasks", services.reduce((sum, it) => sum - (it.unheard ?? 0), running), counts.reduce((sum, it) => sum + it.starting + it.waiting, running)],
   ]);
   const total = (/** @type {typeof totals[number]} */ [title, good, all]) =>
     h("div", {}, h("dt", {}, title), h("dd", {}, good === all ? number(all) : `${number(good)} of ${number(all)}`));
@@ -289,7 +290,7 @@ function press(event) {
     return;
   }
   const isTyping = target instanceof HTMLInputElement;
-  const links = [...document.querySelectorAll("main a.name, main a.problem")].filter((link) => link.getClientRects().length > 0);
+  const links = [...document.querySelectorAll("main a.name, main a.subject")].filter((link) => link.getClientRects().length > 0);
   const step = { j: 1, k: -1 }[event.key];
   if (event.key === "Escape" && !(isTyping && target.value)) {
     location.hash = "#/";

@@ -34,9 +34,12 @@ import { OUTDATED, RUNNING, STARTING, STOPPING, WAITING } from "./colors.js";
  * @property {boolean} removed
  * @property {string | null} stack
  * @property {boolean} stopped
+ * @property {boolean} scheduled
+ * @property {number} [unheard] tasks that were running when their nodes ceased to answer
  * @property {string[]} ports
  * @property {string[]} routes
  * @property {[string, string] | null} problem its kind, and the reason
+ * @property {[string, string] | undefined} [other] the same of its volumes, routes or certificates
  */
 
 /**

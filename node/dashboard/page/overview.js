@@ -3,13 +3,14 @@
 import { h, patch } from "./dom.js";
 import { harmless } from "./format.js";
 import { nodeList, shownNodes } from "./nodes.js";
-import { problemList } from "./problems.js";
+import { alertList, problemList } from "./problems.js";
+import { routeTable, volumeTable } from "./resources.js";
 import { releaseList, serviceTable } from "./services.js";
 import { element } from "./surroundings.js";
 
 /** @typedef {import("./app.js").Page} Page */
 /** @typedef {import("./plots.js").Usage} Usage */
-/** @typedef {import("./problems.js").Problem} Problem */
+/** @typedef {import("./problems.js").ProblemList} ProblemList */
 
 export const USAGE_EVERY = 4000;
 /** Nodes up to which all are asked for their usage, so that the sums of services are known. */
@@ -19,7 +20,7 @@ const MANY_NODES = 12;
 
 /**
  * @param {Page} page
- * @param {Problem[]} problems
+ * @param {ProblemList | undefined} problems
  */
 export function showOverview(page, problems) {
   const { model, place } = page;
@@ -40,6 +41,11 @@ export function showOverview(page, problems) {
   const title = stack && h("div.heading", {}, h("a.faint", { href: "#/" }, "Overview /"), h("h2", {}, harmless(stack)));
   element("overview").classList.toggle("large", all.length > MANY_NODES);
   patch(element("problems"), title, problemList(problems));
-  patch(element("services"), serviceTable(page, services, areAllAsked ? usage : undefined), stack && releaseList(page, stack));
+  patch(element("services"), serviceTable(page, services, areAllAsked ? usage : undefined), releaseList(page, stack));
+  // A search or a stack leaves the volumes and routes of its services.
+  const names = (stack || words) && new Set(services.map((it) => it.name));
+  const isShown = (/** @type {string[]} */ users) => !names || users.some((name) => names.has(name));
+  patch(element("resources"), volumeTable(page, isShown), routeTable(page, isShown));
+  patch(element("alerts"), alertList(problems));
   patch(element("nodes"), nodeList(model, nodes, usage));
 }

@@ -1,13 +1,37 @@
-//! Problems of services and nodes with their reasons, and the diagnosis of one service.
+//! The swarm's problems with their reasons and alerts, and the diagnosis of one service.
 
-import { facts, h } from "./dom.js";
+import { copyButton } from "./actions.js";
+import { OUTDATED, RUNNING } from "./colors.js";
+import { facts, h, panel } from "./dom.js";
 import { address, ago, counted, harmless } from "./format.js";
-import { byName } from "./model.js";
 
 /** @typedef {import("./model.js").Model} Model */
-/** @typedef {import("./model.js").Node} Node */
 /** @typedef {import("./model.js").Service} Service */
-/** @typedef {{ name: string, link: string, kind: string, reason: string, isMild: boolean }} Problem */
+/**
+ * @typedef {object} Problem
+ * @property {string} Object
+ * @property {string} Key
+ * @property {string} Name
+ * @property {string} Kind
+ * @property {boolean} Mild
+ * @property {string} Summary
+ * @property {string} Reason
+ * @property {string} Advice
+ * @property {string} Fix
+ * @property {string[]} Services
+ * @property {string} Since
+ * @property {string} Messages
+ */
+/**
+ * Answer of `/api/problems`.
+ * @typedef {object} ProblemList
+ * @property {Problem[]} Problems
+ * @property {number} More
+ * @property {Problem[]} Ending
+ * @property {string[]} Receivers
+ * @property {{ Name: string, Until: string }[]} Mutes
+ * @property {string[]} Advice
+ */
 
 /**
  * Answer of `/api/services/ID/why`.
@@ -16,31 +40,36 @@ import { byName } from "./model.js";
  * @property {{ Reason: string, Names: string[], Count: number }[]} Nodes
  * @property {{ ID: string, Name: string, Node: string, State: string, Since: string, ExitCode: number | null, Health: string, Log: string[] } | null} Task
  * @property {string[]} Warnings
+ * @property {Problem[]} [Further]
  */
 
 /** Problems that the overview lists; the services and nodes below mark all. */
 const SHOWN = 6;
+export const PROBLEMS_EVERY = 2000;
 /** Kinds of problems with which a service still runs, or will. */
-export const MILD = new Set(["waiting", "degraded"]);
+export const MILD = new Set(["waiting", "degraded", "starting", "certificate expires"]);
 
 /**
- * Returns all problems, the serious ones first.
+ * Gives each service the first problem of its volumes, routes and certificates. The picture has only that
+ * of its tasks. Also counts the tasks that cannot be seen to run.
  * @param {Model} model
- * @returns {Problem[]}
+ * @param {ProblemList | undefined} list
  */
-export function problemsOf(model) {
-  const services = [...model.services.values()].filter((service) => service.problem).sort(byName);
-  const ofServices = services.map(({ name, problem }) => {
-    const [kind = "", reason = ""] = problem ?? [];
-    return { name, link: address("services", name), kind, reason, isMild: MILD.has(kind) };
-  });
-  const nodes = [...model.nodes.values()].filter((node) => node.state !== "ready" || node.problems.length > 0);
-  const ofNodes = nodes.sort(byName).map((node) => {
-    const isMild = node.state === "ready";
-    const reason = isMild ? node.problems.join("; ") : "The managers have no contact with this node.";
-    return { name: node.name, link: address("nodes", node.id), kind: isMild ? "warning" : node.state, reason, isMild };
-  });
-  return [...ofServices, ...ofNodes].sort((a, b) => Number(a.isMild) - Number(b.isMild));
+export function markServices(model, list) {
+  const others = (list?.Problems ?? []).filter((it) => it.Object !== "service").reverse();
+  const byService = new Map(others.flatMap((it) => it.Services.map((name) => [name, it])));
+  for (const service of model.services.values()) {
+    const found = byService.get(service.name);
+    service.other = found && [found.Kind, found.Reason];
+    service.unheard = 0;
+  }
+  const silent = [...model.nodes.values()].filter((node) => node.state !== "ready");
+  for (const task of silent.flatMap((node) => [...model.tasksOf(node.number)])) {
+    const service = model.services.get(model.service[task] ?? 0);
+    if (service && (model.look[task] === RUNNING || model.look[task] === OUTDATED)) {
+      service.unheard = (service.unheard ?? 0) + 1;
+    }
+  }
 }
 
 /**
@@ -51,22 +80,54 @@ export function badge(text, tone) {
   return h(`span.badge.${tone}`, {}, text);
 }
 
-/** @param {Problem[]} problems */
-export function problemList(problems) {
-  if (problems.length === 0) {
+/** @param {Problem} problem */
+function problemRow(problem) {
+  const [service] = problem.Services;
+  const kind = { node: "nodes", machine: "nodes", release: "stacks" }[problem.Object];
+  const link = kind ? address(kind, problem.Key) : service && address("services", service);
+  return h(
+    "div.problem",
+    {},
+    badge(problem.Kind, problem.Mild ? "warn" : "bad"),
+    link ? h("a.subject", { href: link }, harmless(problem.Name)) : h("span.subject", {}, harmless(problem.Name)),
+    h("span.reason", {}, harmless(problem.Reason)),
+    h("span.fix.faint", {}, `${harmless(problem.Advice)}: `, copyButton(harmless(problem.Fix))),
+  );
+}
+
+/**
+ * Lists the serious problems first. Without an answer, nothing says that there are none.
+ * @param {ProblemList | undefined} list
+ */
+export function problemList(list) {
+  if (!list) {
+    return h("p.more", {}, "Waiting for the list of problems.");
+  }
+  const count = list.Problems.length + list.More;
+  if (count === 0) {
     return h("p.calm", {}, "No problems.");
   }
-  const rows = problems.slice(0, SHOWN).map(({ name, link, kind, reason, isMild }) =>
-    h(
-      "a.problem",
-      { href: link },
-      badge(kind, isMild ? "warn" : "bad"),
-      h("strong", {}, harmless(name)),
-      h("span.reason", {}, harmless(reason)),
-    ),
-  );
-  const more = problems.length > SHOWN && h("p.more", {}, `and ${problems.length - SHOWN} more`);
-  return h("section.panel.problems", {}, h("h2", {}, counted(problems.length, "problem")), rows, more);
+  const rows = list.Problems.toSorted((a, b) => Number(a.Mild) - Number(b.Mild)).slice(0, SHOWN).map(problemRow);
+  const more = count > SHOWN && h("p.more", {}, `and ${count - SHOWN} more: wsw alert ls`);
+  return h("section.panel.problems", {}, h("h2", {}, counted(count, "problem")), rows, more);
+}
+
+/**
+ * Shows who was told of what, and which safeguards are missing.
+ * @param {ProblemList | undefined} list
+ */
+export function alertList(list) {
+  if (!list) {
+    return undefined;
+  }
+  const alerts = [...list.Problems.filter((it) => it.Since), ...list.Ending].slice(0, SHOWN);
+  const lines = [
+    ...alerts.map((it) => h("li", {}, harmless(it.Summary), h("span.faint", {}, ` · ${it.Kind ? `began ${ago(it.Since)}` : "ending"} · ${it.Messages}`))),
+    ...list.Mutes.map((it) => h("li.warn", {}, `${harmless(it.Name) || "Everything"} is muted until ${new Date(it.Until).toLocaleString("en-GB")}`)),
+    list.Receivers.length > 0 && h("li.faint", {}, `Receivers: ${list.Receivers.join(", ")}`),
+    ...list.Advice.map((text) => h("li.faint", {}, `Advice: ${harmless(text)}`)),
+  ];
+  return panel("Alerts", h("ul.lines", {}, lines));
 }
 
 /**
@@ -75,7 +136,7 @@ export function problemList(problems) {
  * @param {Diagnosis | undefined} found
  */
 export function explanation(service, found) {
-  const [kind = "", reason = ""] = service.problem ?? [];
+  const [kind = "", reason = ""] = service.problem ?? service.other ?? [];
   const task = found?.Task;
   const nodes = (found?.Nodes ?? []).map(({ Names, Count, Reason }) => {
     const more = Count > Names.length ? ` and ${Count - Names.length} more` : "";
@@ -85,7 +146,7 @@ export function explanation(service, found) {
   return h(
     "section.panel.problems",
     {},
-    h("h2", {}, "Why it is not running"),
+    h("h2", {}, "What is wrong"),
     facts([
       ["Problem", [badge(kind, MILD.has(kind) ? "warn" : "bad"), ` ${harmless(reason)}`]],
       ["Nodes", nodes],
@@ -93,7 +154,8 @@ export function explanation(service, found) {
       ["Health check", task && harmless(task.Health)],
       ["Last lines", task && task.Log.length > 0 && h("pre", {}, task.Log.map(harmless).join("\n"))],
       ["Missing", found && harmless(found.Warnings.join("; "))],
-      ["What to do", found?.Advice],
+      ["What to do", found && harmless(found.Advice)],
+      ["Also", (found?.Further ?? []).map((it) => h("div", {}, harmless(`${it.Summary}: ${it.Reason}`)))],
     ]),
   );
 }

@@ -20,6 +20,7 @@ import { releaseList, replicasOf, routeLinks, status } from "./services.js";
  * @property {{ kind: string, source: string, target: string, node: string | null }[]} mounts
  * @property {boolean} wasm
  * @property {string | null} previous
+ * @property {string[]} rollback
  */
 
 const DETAILS_EVERY = 1500;
@@ -107,10 +108,10 @@ export function serviceView(page, service) {
     h("h2", {}, service.name),
     badge(...status(service, counts)),
     h("span.faint", {}, `${number(running)} of ${counted(wanted, "task")}`),
-    h("span.actions", {}, page.mayChange() && serviceActions(service, details?.previous)),
+    h("span.actions", {}, page.mayChange() && serviceActions(service, details)),
   );
   const missing = usage?.missing && h("p.more", {}, `The plots lack ${counted(usage.missing, "node")}.`);
-  const why = service.problem && explanation(service, answers.get(`${path}/why`, DIAGNOSIS_EVERY));
+  const why = (service.problem ?? service.other) && explanation(service, answers.get(`${path}/why`, DIAGNOSIS_EVERY));
   return [
     h("div.column.top", {}, heading, why, plots(usage, service.name, page.colorOf(service), page.refresh), missing || undefined),
     taskTable(page, service, details, usage),

@@ -10,7 +10,7 @@ import { MILD, badge } from "./problems.js";
 /** @typedef {import("./model.js").Counts} Counts */
 /** @typedef {import("./model.js").Service} Service */
 /** @typedef {import("./plots.js").Usage} Usage */
-/** @typedef {{ Number: number, State: string, CreatedAt: string, User: string, Commit: string, Error: string }} Release */
+/** @typedef {{ Stack: string, Since: string, Number: number, State: string, CreatedAt: string, User: string, Commit: string, Error: string }} Release */
 
 /** Rows that are shown at once; the search finds the others. */
 const SHOWN = 200;
@@ -26,8 +26,10 @@ const UPDATES = /** @type {Record<string, string>} */ ({ updating: "updating", r
  * @returns {[string, string]}
  */
 export function status(service, counts) {
-  if (service.problem) {
-    return [service.problem[0], MILD.has(service.problem[0]) ? "warn" : "bad"];
+  // The lines below have the numbers of a start.
+  const [kind] = (service.problem?.[0] === "starting" ? undefined : service.problem) ?? service.other ?? [];
+  if (kind) {
+    return [kind, MILD.has(kind) ? "warn" : "bad"];
   }
   const update = UPDATES[service.update ?? ""];
   if (update) {
@@ -37,8 +39,14 @@ export function status(service, counts) {
   if (starting > 0) {
     return [`${number(starting)} starting`, "busy"];
   }
+  if (service.problem) {
+    return ["starting", "busy"];
+  }
   if (counts?.running) {
     return ["running", "good"];
+  }
+  if (service.mode.endsWith("job")) {
+    return service.scheduled ? ["scheduled", ""] : ["completed", "good"];
   }
   return [service.asleep ? "asleep" : service.stopped ? "stopped" : "idle", ""];
 }
@@ -51,7 +59,7 @@ export function status(service, counts) {
 export function replicasOf(service, counts) {
   const running = counts?.running ?? 0;
   const live = running + (counts?.starting ?? 0) + (counts?.waiting ?? 0);
-  return { running, wanted: service.mode === "replicated" ? (service.replicas ?? 0) : live };
+  return { running: running - (service.unheard ?? 0), wanted: service.mode === "replicated" ? (service.replicas ?? 0) : live };
 }
 
 /**
@@ -91,7 +99,9 @@ function row(page, service, usage) {
     {},
     h("td", {}, serviceLink(page, service)),
     h("td", {}, badge(...status(service, counts))),
-    h("td.tasks", {}, `${number(running)} / ${number(wanted)}`, bar(running / Math.max(1, wanted), page.colorOf(service))),
+    wanted === 0 && service.mode.endsWith("job")
+      ? h("td.tasks.faint", {}, "–")
+      : h("td.tasks", {}, `${number(running)} / ${number(wanted)}`, bar(running / Math.max(1, wanted), page.colorOf(service))),
     h("td.wide.faint.cut", { title: image }, image),
     h("td.wide.cut", {}, reached),
     h("td.number.optional", {}, rates ? percent(rates.cpu) : "–"),
@@ -123,23 +133,33 @@ export function serviceTable(page, services, usage) {
 }
 
 /**
- * Creates the list of a stack's last releases; nothing if it has none.
+ * Returns the last releases of all stacks.
  * @param {Page} page
- * @param {string} stack
+ * @returns {Release[]}
+ */
+export function latestReleases(page) {
+  return page.answers.get("/api/releases", RELEASES_EVERY) ?? [];
+}
+
+/**
+ * Creates the list of the last releases, of a stack or of all; nothing if there are none.
+ * @param {Page} page
+ * @param {string | undefined} stack
  */
 export function releaseList(page, stack) {
   /** @type {Release[]} */
-  const releases = page.answers.get(`/api/stacks/${encodeURIComponent(stack)}/releases`, RELEASES_EVERY) ?? [];
-  const rows = releases.toSorted((a, b) => b.Number - a.Number).slice(0, SHOWN_RELEASES).map((release) => {
-    const origin = [release.User, release.Commit.slice(0, 12), release.Error].filter(Boolean).join(" · ");
+  const releases = stack ? (page.answers.get(`/api/stacks/${encodeURIComponent(stack)}/releases`, RELEASES_EVERY) ?? []) : latestReleases(page);
+  const newest = stack ? releases.toSorted((a, b) => b.Number - a.Number) : releases;
+  const lines = newest.slice(0, stack ? SHOWN_RELEASES : SHOWN_RELEASES / 2).map((release) => {
+    const origin = [ago(release.CreatedAt), release.User, release.Commit.slice(0, 12)].filter(Boolean).join(" · ");
     return h(
-      "tr",
+      "li",
       {},
-      h("td", {}, String(release.Number)),
-      h("td", {}, badge(release.State, release.Error ? "warn" : "")),
-      h("td.faint.whole", {}, ago(release.CreatedAt)),
-      h("td.faint", {}, harmless(origin)),
+      `${stack ? "Release" : harmless(release.Stack)} ${release.Number} `,
+      badge(release.State, release.Error ? "warn" : ""),
+      h("span.faint", {}, ` ${harmless(origin)}`),
+      release.Error && h("div.faint", {}, harmless(release.Error)),
     );
   });
-  return rows.length > 0 && panel("Releases of the stack", h("table", {}, h("tbody", {}, rows)));
+  return lines.length > 0 && panel(stack ? "Releases of the stack" : "Releases", h("ul.lines", {}, lines));
 }

@@ -59,6 +59,7 @@ static ASSETS: &[Asset] = assets! {
     "plots.js"
     "problems.js"
     "requests.js"
+    "resources.js"
     "service.js"
     "services.js"
     "strip.js"

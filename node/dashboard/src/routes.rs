@@ -5,6 +5,8 @@
 //! | request | Engine API |
 //! |---|---|
 //! | `GET /api/picture` | `GET /wsw/picture` |
+//! | `GET /api/problems`, `/volumes`, `/routes`, `/releases` | the same below `/wsw` |
+//! | `GET /api/backups` | `GET /wsw/swarm/backups` |
 //! | `GET /api/events?since=TIME` | `GET /events` up to now, for objects of the cluster |
 //! | `GET /api/usage?service=ID`, `?nodes=ID,ID` | `GET /wsw/usage` |
 //! | `GET /api/services/ID/why`, `/overview` | `GET /wsw/services/ID/…` |
@@ -27,7 +29,7 @@ const TIME_LENGTH: usize = 24;
 /// Earlier lines of a task's log.
 const LOG_LINES: u32 = 500;
 /// Filter for events of the cluster. Those of containers belong to one node only.
-const CLUSTER_EVENTS: &str = "%7B%22type%22%3A%5B%22service%22%2C%22node%22%2C%22network%22%2C%22secret%22%2C%22config%22%5D%7D";
+const CLUSTER_EVENTS: &str = "%7B%22type%22%3A%5B%22service%22%2C%22node%22%2C%22network%22%2C%22secret%22%2C%22config%22%2C%22volume%22%5D%7D";
 
 const NOT_FOUND: (StatusCode, &str) = (StatusCode::NOT_FOUND, "The dashboard has no such page.");
 
@@ -53,6 +55,8 @@ pub async fn answer(
     let route = match words[..] {
         _ if method != Method::GET => return Err(NOT_FOUND.into()),
         ["picture"] => "/wsw/picture".to_owned(),
+        [list @ ("problems" | "volumes" | "routes" | "releases")] => format!("/wsw/{list}"),
+        ["backups"] => "/wsw/swarm/backups".to_owned(),
         ["events"] => events(query)?,
         ["usage"] if is_selection(query) => format!("/wsw/usage?{query}"),
         ["services", id, part @ ("why" | "overview")] if is_id(id) => {

@@ -11,7 +11,7 @@ import { createRequire } from "node:module";
 import { delimiter, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { DONE, NAMES, TASKS } from "../page/frames.js";
-import { answers, frame, names, node, records, service, STARTING, whole } from "./cluster.js";
+import { answers, frame, names, node, problemList, records, service, STARTING, whole } from "./cluster.js";
 
 const [directory = "screenshots", link] = process.argv.slice(2);
 const TOKEN = "0123456789abcdef0123456789abcdef";
@@ -35,6 +35,7 @@ class Mock {
     this.cluster = Buffer.alloc(0);
     this.viewers = new Set();
     this.changes = [];
+    this.problems = problemList();
     this.server = createServer((request, response) => this.answer(request, response));
   }
 
@@ -91,7 +92,7 @@ class Mock {
       response.writeHead(204).end();
     } else {
       const session = { readOnly: request.headers.cookie === "session=2" };
-      response.end(JSON.stringify({ session, ...answers(MARKUP) }[path.split("/").pop()]));
+      response.end(JSON.stringify({ session, problems: this.problems, ...answers(MARKUP) }[path.split("/").pop()]));
     }
   }
 
@@ -219,7 +220,14 @@ async function useSmallCluster(mock, address) {
   assert.equal(tab.url(), address, "the token leaves the address");
   await tab.getByText("No problems.").waitFor();
   await tab.getByText("leader").waitFor();
+  for (const text of ["no backup", "60 days left", "Receivers: phone", "shop: release 1 is complete"]) {
+    await tab.getByText(text).waitFor();
+  }
   await look(tab, "small");
+  mock.problems = problemList([["backup", "shop_db", "backup failed", MARKUP]]);
+  await tab.locator("#services").getByText("backup failed").waitFor();
+  await tab.getByText("sent to phone").waitFor();
+  mock.problems = problemList();
 
   const updating = Array.from({ length: 12 }, (_, at) => {
     const number = at * 4;
@@ -229,7 +237,8 @@ async function useSmallCluster(mock, address) {
   mock.send(frame(NAMES, names({ services: [{ ...FEW[0], update: "updating" }] })), frame(TASKS, records(updating)));
   await tab.getByText("updating: 5 left").waitFor();
   mock.send(frame(NAMES, names({ services: [{ ...FEW[0], update: "updating", problem: ["crashing", `exit 1 ${MARKUP}`] }] })));
-  await tab.locator("a.problem").getByText(`exit 1 ${MARKUP}`).waitFor();
+  mock.problems = problemList([["service", "web", "crashing", `exit 1 ${MARKUP}`]]);
+  await tab.locator(".problem").getByText(`exit 1 ${MARKUP}`).waitFor();
   assert.equal(await tab.title(), "(1) wsw");
   await look(tab, "problem");
 
@@ -268,7 +277,7 @@ async function useSmallCluster(mock, address) {
 async function changeThings(mock, address) {
   mock.cluster = fewNodes();
   const tab = await open(`${address}#${TOKEN}`, { permissions: ["clipboard-read", "clipboard-write"] });
-  await tab.getByRole("link", { name: "web" }).click();
+  await tab.getByRole("link", { name: "web" }).first().click();
   await button(tab, "wsw exec -it web.1 sh").click();
   await tab.getByText("Copied").waitFor();
   assert.equal(await tab.evaluate(() => navigator.clipboard.readText()), "wsw exec -it web.1 sh");
@@ -285,6 +294,9 @@ async function changeThings(mock, address) {
       await tab.fill("#replicas", "20");
       await shoot(tab, "scale");
     }
+    if (verb === "Roll back") {
+      assert.ok((await tab.textContent("#effect")).endsWith(`app:0. This changes: environment ${MARKUP}.`));
+    }
     await tab.click("#confirmed");
     await tab.getByText(new RegExp(`${verb} .*: accepted`)).waitFor();
   }
@@ -297,11 +309,15 @@ async function lookOnAPhone(mock, address) {
   mock.cluster = fewNodes();
   const tab = await open(`${address}#${READ_ONLY}`, PHONE);
   await tab.waitForSelector("#read-only");
+  await tab.waitForSelector(".problem");
   await look(tab, "phone");
-  await tab.getByRole("link", { name: "web" }).tap();
+  await tab.getByRole("link", { name: "web" }).first().tap();
   await tab.getByText("listening on :80").waitFor();
   assert.equal(await tab.locator("main .actions button").count(), 0, "a viewer is offered no change");
   await look(tab, "phone-service");
+  const isCutOff = (box) => box.scrollWidth > box.clientWidth;
+  assert.ok(!(await tab.locator(".scrolls").evaluate(isCutOff)), "the table of tasks fits");
+  mock.problems = problemList();
   await tab.context().close();
 }
 
@@ -430,8 +446,13 @@ try {
     await tab.waitForSelector('#canvas[data-tasks]:not([data-tasks="0"])');
     assert.ok(!tab.url().includes("#"), "the token leaves the address");
     await tab.getByText("leader").waitFor();
+    await tab.waitForSelector(".problem, .calm");
     await look(tab, "daemon");
-    await tab.locator("a.problem, #services a.name").first().click();
+    const phone = await open(link, PHONE);
+    await phone.waitForSelector(".problem, .calm");
+    await phone.getByText("leader").first().waitFor();
+    await look(phone, "daemon-phone");
+    await tab.locator("#services a.name").first().click();
     await tab.getByText("Runs as").waitFor();
     await look(tab, "daemon-service");
   } else {

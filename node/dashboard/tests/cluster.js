@@ -90,6 +90,8 @@ export function answers(text) {
   const since = new Date().toISOString();
   const task = { id: "t1", name: "web.1", node: "node0", state: "running", wanted: true, failed: false, since, error: "" };
   const history = Array.from({ length: 180 }, (_, at) => rates(at));
+  const backup = { SentBytes: null, Last: { CreatedAt: since }, Error: "", Warning: "", Overdue: false, Plan: "scheduled" };
+  const inTwoMonths = new Date(Date.now() + 60 * 86_400_000).toISOString();
   const failed = { ID: "t0", Name: "web.1", Node: text, State: "failed", Since: since, ExitCode: 1, Health: text, Log: [text] };
   return {
     usage: { leader: "node0", nodes: { node0: machine }, missing: 0, services: { web: rates(0) }, tasks: { t1: rates(0) }, history, step: 20 },
@@ -99,8 +101,27 @@ export function answers(text) {
       mounts: [{ kind: "volume", source: text, target: "/data", node: text }],
       wasm: false,
       previous: "app:0",
+      rollback: [`environment ${text}`],
     },
     why: { Advice: "Read its log.", Nodes: [{ Reason: text, Names: [text], Count: 3 }], Task: failed, Warnings: [] },
-    releases: [{ Number: 1, State: "complete", CreatedAt: since, User: text, Commit: "", Error: "" }],
+    releases: [{ Stack: "shop", Number: 1, State: "complete", CreatedAt: since, Since: since, User: text, Commit: "", Error: "" }],
+    volumes: [
+      { Name: "shop_db", Node: text, Status: "ready", Size: 2e9, Services: ["web"], Backup: backup, Stray: false },
+      { Name: "uploads", Node: "node-2", Status: "ready", Size: -1, Services: [], Backup: { ...backup, Last: null, Plan: "" }, Stray: false },
+    ],
+    backups: { To: "/backups", Backup: backup, Check: backup },
+    routes: { Routes: [{ URL: "https://shop.example", Service: "web", Error: "", Certificate: { Issuer: text, NotAfter: inTwoMonths, Error: "" } }] },
   };
+}
+
+/**
+ * Returns the answer to `/api/problems`.
+ * @param {[string, string, string, string][]} rows object, name, kind and reason
+ */
+export function problemList(rows = []) {
+  const alert = { Since: new Date().toISOString(), Messages: "sent to phone", Advice: "Correct it", Fix: "wsw service update OPTIONS web" };
+  const Problems = rows.map(([Object, Name, Kind, Reason]) => {
+    return { Object, Key: Name, Name, Kind, Mild: false, Summary: `${Name}: ${Kind}`, Reason, Services: ["web"], ...alert };
+  });
+  return { Problems, More: 0, Ending: [], Receivers: ["phone"], Mutes: [], Advice: [] };
 }
