@@ -167,6 +167,12 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("swarm update", "--offline"),
     ("swarm init", "--volume-scope"),
     ("swarm update", "--volume-scope"),
+    ("swarm update", "--backup-check"),
+    ("swarm update", "--backup-keep"),
+    ("swarm update", "--backup-schedule"),
+    ("swarm update", "--backup-secret"),
+    ("swarm update", "--backup-to"),
+    ("swarm update", "--backup-zone"),
 ];
 
 fn both_renamed(text: &str) -> String {

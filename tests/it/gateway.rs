@@ -263,6 +263,10 @@ fn options_guard_and_change_requests(kind: Kind) {
     log.line("the query", |line| {
         line.starts_with("127.0.0.9 GET http://a.org/?token=1 ")
     });
+    let trace = "0af7651916cd43dd8448eb211c80319c";
+    let header = format!("traceparent: 00-{trace}-b7ad6b7169203331-01");
+    visitor.with(&["-H", &header]).get("http://a.org/");
+    log.line("the trace", |line| line.ends_with(trace));
 }
 
 fn canaries_get_their_share(kind: Kind) {

@@ -12,6 +12,8 @@
     reason = "a failed test is a panic, in its helpers too"
 )]
 
+mod alert_receivers;
+mod alerts;
 mod api_sockets;
 mod api_ssh;
 mod api_tls;
@@ -164,10 +166,12 @@ mod overlay_vips;
 mod overlay_wasm;
 mod placement;
 mod ports;
+mod problems;
 mod python_client;
 mod reach;
 mod reach_faults;
 mod rebalance;
+mod recovery;
 mod registry;
 mod registry_mirrors;
 mod registry_trust;

@@ -145,6 +145,23 @@ fn unhealthy_tasks_are_replaced() {
 }
 
 #[test]
+fn unhealthy_task_has_failed_although_it_exits_with_0() {
+    require!(Root);
+    let node = node_with_image();
+    let program = "trap 'exit 0' TERM; echo > /tmp/well; sleep 600 & wait";
+    node.line_with(
+        "service create -q --name web --restart-condition on-failure --restart-delay 0s",
+        &[&CHECK[..], &["eon01/infinite", "sh", "-c", program]],
+    )
+    .ok();
+    node.wsw(&["exec", &only(&node), "busybox", "rm", "/tmp/well"]);
+    let failed = node.wait_task("web", "failed");
+    assert_eq!(failed["Status"]["Err"], "unhealthy container");
+    node.wait_running("web", 1);
+    node.wsw(&["service", "rm", "web"]).ok();
+}
+
+#[test]
 fn health_checks_of_images_apply() {
     require!(Root);
     let mut node = Node::swarm();

@@ -43,7 +43,9 @@ fn play(seed: u64, length: u64) -> [u64; 2] {
         command(&mut operator);
         operator.look();
         if done % REPAIR_INTERVAL == 0 || done == length {
+            operator.compare_problems();
             operator.repair();
+            operator.compare_problems();
         }
     }
     // What two servers have done to the files shows after a restart.

@@ -99,7 +99,7 @@ fn containers_have_their_reasons() {
     says(
         &swarm,
         "slow",
-        &["0 of 1 tasks run", ": starting", "disk full"],
+        &["0 of 1 tasks run", "Problem: starting", "disk full"],
     );
     says(
         &swarm,

@@ -22,6 +22,7 @@ pub mod gateway;
 mod guests;
 mod home;
 mod http;
+pub mod inbox;
 mod leftovers;
 mod load;
 mod managers;

@@ -317,6 +317,39 @@ impl Operator {
         }
     }
 
+    /// Waits until the list of problems agrees with the clients: a service that is to run and has no problem
+    /// answers, and one that answers with all its tasks has none.
+    pub fn compare_problems(&self) {
+        for (role, client) in ["app_db", "app_web"].into_iter().zip(&self.clients) {
+            until("the problems to agree with the client", || {
+                let is_own = |name: &Value| name.as_str().is_some_and(|it| it.starts_with(role));
+                let mut services = self.list("/services?status=true");
+                services.retain(|it| is_own(&it["Spec"]["Name"]));
+                let sum = |key: &str| -> u64 {
+                    services
+                        .iter()
+                        .filter_map(|it| it["ServiceStatus"][key].as_u64())
+                        .sum()
+                };
+                let mut problems = self.cluster.manager.problems();
+                problems.retain(|it| {
+                    it["Object"] == "service"
+                        && is_own(&it["Name"])
+                        && it["Kind"] != "update paused"
+                });
+                let before = client.total();
+                let answers = within(EFFECT_PATIENCE, || client.total() > before + 1);
+                let agrees = match problems.is_empty() {
+                    true => answers || sum("DesiredTasks") == 0,
+                    false => !answers || sum("RunningTasks") < sum("DesiredTasks"),
+                };
+                agrees
+                    .then_some(())
+                    .ok_or_else(|| format!("{role} answers: {answers}; {problems:#?}"))
+            });
+        }
+    }
+
     /// Does what it takes until both clients write again.
     pub fn repair(&mut self) {
         self.note("repair");

@@ -13,6 +13,7 @@
 
 #![cfg(test)]
 
+mod alerts;
 mod bugs;
 mod chance;
 mod checks;

@@ -25,7 +25,7 @@ const BROKEN: &str = "broken";
 /// Images of the stack's services, by name.
 type Images = BTreeMap<String, String>;
 
-fn images(store: &Store) -> Images {
+pub fn images(store: &Store) -> Images {
     let own = store.services().filter(|it| NAMES.contains(&it.name()));
     own.map(|it| (it.name().to_owned(), it.spec.task.container.image.clone()))
         .collect()
@@ -58,7 +58,7 @@ fn spec(name: &str, image: &str) -> Arc<ServiceSpec> {
     Arc::new(spec)
 }
 
-fn parts(old: &Images, new: &Images) -> Vec<Arc<Part>> {
+pub fn parts(old: &Images, new: &Images) -> Vec<Arc<Part>> {
     let named = NAMES
         .into_iter()
         .filter(|name| old.contains_key(*name) || new.contains_key(*name));

@@ -9,6 +9,7 @@
 //! Invariants: a line of the file is never changed; `WSW_GOLDEN=1 cargo test -p wsw-sim -- golden`
 //! adds the missing ones.
 
+mod alerts;
 mod containers;
 mod fifth_level;
 mod files;
@@ -89,7 +90,7 @@ pub fn form<T: Serialize + DeserializeOwned + Debug>(how: How, name: &str, value
 /// All forms that have stored bytes.
 pub fn all() -> Vec<Form> {
     let all = frames::all().into_iter().chain(stored::all());
-    all.chain(volumes::all())
+    all.chain(volumes::all()).chain(alerts::all())
         .chain(keyvalue::all())
         .chain(gateway::all())
         .chain(releases::all())

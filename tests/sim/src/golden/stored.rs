@@ -254,6 +254,7 @@ fn name(change: &Change) -> &'static str {
         Change::DetachContainers(_) => "detach-containers",
         Change::SetScale { .. } => "set-scale",
         Change::SetStrays { .. } => "strays",
+        Change::SetAlerts(_) | Change::SetMutes(_) | Change::SetSwarmBackups(_) => "alerts",
         Change::SetValues(_) | Change::RemoveKeyValueStore(_) => "values",
         Change::SetCertificate(..) | Change::SetIssuer(..) => "certificates",
         Change::PutRelease(..) | Change::ReleaseStep { .. } | Change::RemoveRelease { .. } => {

@@ -1,0 +1,257 @@
+//! One repository for everything: its faults, and the way back after the loss of all machines.
+
+use crate::harness::containers::INFINITE;
+use crate::harness::gateway::{Kind, Visitor, create, for_each_kind, store};
+use crate::harness::inbox::{Inbox, hurried};
+use crate::harness::{
+    Cluster, Follow, Net, Node, Prerequisite::Program, Root, Run, Setup, SmallDisk, WSW, Workload,
+    require, run, until_value,
+};
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Instant;
+
+const PASSWORD: &str = "correct horse";
+const NAMES: [&str; 3] = ["one", "two", "three"];
+
+for_each_kind!(all_machines_are_lost);
+
+fn set_repository(manager: &Node, directory: &Path) {
+    store(manager, "secret", "keys", PASSWORD);
+    let update = format!(
+        "swarm update --backup-to {} --backup-secret keys",
+        directory.display()
+    );
+    manager.line(&update).ok();
+}
+
+fn restore(node: &Node, directory: &Path, password: &str, flags: &[&str]) -> Command {
+    let arguments = ["swarm", "restore", "--from", directory.to_str().unwrap()];
+    let mut command = node.client(Path::new(*WSW), &[&arguments, flags].concat());
+    command.env("RESTIC_PASSWORD", password);
+    command
+}
+
+/// Three nodes, each with a volume and a route to it. A fourth service has a volume that opts out.
+fn application(net: &Net, kind: Kind) -> Cluster {
+    let mut nodes = (0..3).map(|host| net.node(host, &[]));
+    let cluster = Cluster {
+        manager: nodes.next().unwrap(),
+        workers: nodes.collect(),
+    };
+    cluster.manager.line("swarm init").ok();
+    cluster.workers.iter().for_each(|node| cluster.join(node));
+    cluster.wait_states(&["ready"], 3);
+    // Only a worker has the image, so the leader has to get it from there.
+    let (target, image) = match kind {
+        Kind::Wasm => {
+            crate::harness::load_everywhere(
+                [&cluster.workers[0]],
+                "lab",
+                &crate::harness::guest("lab_http"),
+            );
+            ("/data", "lab".to_owned())
+        }
+        Kind::Container => {
+            Workload::Container.load([&cluster.workers[0]]);
+            ("/www/read", format!("{INFINITE} httpd -f -h /www"))
+        }
+    };
+    for (name, schedule) in NAMES
+        .map(|name| (name, "pause=1m"))
+        .into_iter()
+        .chain([("cache", "")])
+    {
+        let label = if schedule.is_empty() {
+            "=off".to_owned()
+        } else {
+            format!(".{schedule}")
+        };
+        let flags = format!(
+            "route={name}.localhost --mount=source={name},target={target} --label=wsw.volume.backup{label}"
+        );
+        create(&cluster.manager, name, &flags, &image).ok();
+    }
+    for node in cluster.nodes() {
+        let own: Vec<_> = NAMES
+            .into_iter()
+            .filter(|name| node.volume(name).exists())
+            .collect();
+        assert_eq!(own.len(), 1);
+        fs::write(node.volume(own[0]).join("page"), own[0]).unwrap();
+    }
+    cluster
+}
+
+fn all_machines_are_lost(kind: Kind) {
+    require!(Program("restic"));
+    let (net, place) = (Net::of(4), tempfile::tempdir().unwrap());
+    net.hosts[3].enter_thread();
+    let (old, directory) = (application(&net, kind), place.path());
+    let mut new = net.node(3, &[]);
+    set_repository(&old.manager, directory);
+    let saved = old.manager.line("swarm backup").ok();
+    assert!(
+        saved.contains("volume cache: left out") && saved.contains("volume two: snapshot "),
+        "{saved}"
+    );
+    let authority = old.manager.line("route ca").ok();
+    let refused = |mut command: Command| run(&mut command).failed();
+    assert!(refused(restore(&new, directory, "wrong", &[])).contains("wrong password"));
+    assert!(refused(restore(&new, directory, PASSWORD, &[])).contains("the swarm still runs"));
+    drop(old);
+
+    // With containers it is interrupted twice: while it reads images, and while it restores a volume.
+    for step in ["images: reading", "volume "]
+        .into_iter()
+        .filter(|_| kind == Kind::Container)
+    {
+        let client = Follow::start(&mut restore(&new, directory, PASSWORD, &[]));
+        client.line(step, |line| line.starts_with(step));
+        new.kill();
+        drop(client);
+        new.restart();
+    }
+    let begun = Instant::now();
+    let restored = run(&mut restore(&new, directory, PASSWORD, &[])).ok();
+    assert!(
+        restored
+            .ends_with("Swarm restored: all services run, and this node is its only manager.\n"),
+        "{restored}"
+    );
+    assert_eq!(new.line("route ca").ok(), authority);
+    let visitor = Visitor::at(&new).trusting(&new);
+    for name in NAMES {
+        assert_eq!(
+            visitor
+                .wait(&format!("https://{name}.localhost/read/page"), 200)
+                .body,
+            name
+        );
+    }
+    println!(
+        "{restored}the application answers after {:?}",
+        begun.elapsed()
+    );
+    let kinds: Vec<_> = new.problems().iter().map(|it| it["Kind"].clone()).collect();
+    assert_eq!(kinds, ["node down"; 2]);
+    // The swarm goes on with the same repository, and the command does no harm a second time.
+    fs::write(new.volume("one").join("page"), "newer").unwrap();
+    run(&mut restore(&new, directory, PASSWORD, &[])).ok();
+    assert_eq!(visitor.get("https://one.localhost/read/page").body, "newer");
+    new.line("swarm backup").ok();
+}
+
+#[test]
+fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
+    require!(Program("restic"));
+    let (real, place, inbox) = (Node::swarm(), tempfile::tempdir().unwrap(), Inbox::start());
+    Workload::Wasm.load([&real]);
+    Workload::Wasm.create(
+        &real,
+        "db",
+        "source=data,volume-label=wsw.volume.backup.pause=1m",
+        &[],
+    );
+    real.wait_starts("data", 1);
+    inbox.subscribe(&real);
+    for (flags, wanted) in [
+        ("--backup-to /backups", "--backup-secret"),
+        ("--backup-to /b --backup-secret no", "not found"),
+    ] {
+        assert!(
+            real.line(&format!("swarm update {flags}"))
+                .failed()
+                .contains(wanted)
+        );
+    }
+    assert!(
+        real.line("swarm backup")
+            .failed()
+            .contains("has no repository")
+    );
+    set_repository(&real, place.path());
+    assert!(
+        real.line("secret rm keys")
+            .failed()
+            .contains("in use by the swarm's backups")
+    );
+    real.line("swarm backup").ok();
+
+    let copy = Cluster::apart();
+    run(&mut restore(&copy, place.path(), PASSWORD, &["--copy"])).ok();
+    copy.wait_starts("data", 2);
+    assert_eq!(copy.claim("data")["Backup"]["Plan"], "manual");
+    assert_eq!(copy.line("config ls -q").ok(), "");
+    assert!(real.problems().is_empty());
+
+    let other = Node::swarm();
+    set_repository(&other, place.path());
+    assert!(
+        other
+            .line("swarm backup")
+            .failed()
+            .contains("belongs to another swarm")
+    );
+}
+
+#[test]
+fn faults_of_the_repository_are_problems() {
+    require!(Root, Program("restic"));
+    let (manager, disk, inbox) = (
+        Node::swarm_with(hurried(Setup::default())),
+        SmallDisk::mount(),
+        Inbox::start(),
+    );
+    inbox.subscribe(&manager);
+    set_repository(&manager, disk.path());
+    // The first backup does not wait for its schedule.
+    let backups = || manager.json("/wsw/swarm/backups");
+    until_value("the first backup", backups, |it| {
+        !it["Backup"]["Last"].is_null()
+    });
+    let fails = |command: &str, kind, reason: &str| {
+        let failed: Run = manager.line(command);
+        assert!(failed.code == 1 && failed.err.contains(reason), "{failed}");
+        manager.problem("swarm", kind)
+    };
+
+    store(&manager, "secret", "keys", "wrong");
+    fails("swarm backup", "backup failed", "wrong password");
+    store(&manager, "secret", "keys", PASSWORD);
+    let filler = disk.fill();
+    fails("swarm backup", "backup failed", "no space left");
+    fs::remove_file(filler).unwrap();
+
+    let repository = disk.path().join("_swarm");
+    let mut other = Command::new("restic");
+    other
+        .args(["--no-cache", "backup", "--stdin"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null());
+    other
+        .env("RESTIC_REPOSITORY", &repository)
+        .env("RESTIC_PASSWORD", PASSWORD);
+    let locks = || fs::read_dir(repository.join("locks")).unwrap().count();
+    let (before, mut other) = (locks(), other.spawn().unwrap());
+    until_value("its lock", locks, |count| *count > before);
+    let locked = fails("swarm backup", "backup failed", "already locked");
+    inbox.follow(
+        &manager,
+        &locked,
+        || drop((other.kill(), other.wait())),
+        &[],
+    );
+
+    manager.line("swarm backup --check").ok();
+    let (data, aside) = (repository.join("data"), repository.join("aside"));
+    fs::rename(&data, &aside).unwrap();
+    let unreadable = fails("swarm backup --check", "check failed", "the swarm's state");
+    inbox.follow(
+        &manager,
+        &unreadable,
+        || fs::rename(&aside, &data).unwrap(),
+        &[],
+    );
+}
