@@ -228,7 +228,9 @@ fn a_paused_container_keeps_its_task() {
             },
         );
         assert_eq!(state(&node, &id)["Health"]["Log"], log);
+        node.problem("web", "degraded");
         assert_eq!(client(&["unpause", &id]).ok().trim(), id);
+        crate::harness::until_value("no problem", || node.problems(), Vec::is_empty);
         until("it to go on", || {
             if lines() > before && state(&node, &id)["Status"] == "running" {
                 Ok(())

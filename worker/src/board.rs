@@ -149,10 +149,12 @@ impl Board {
 
     /// Stores a status and queues it for the leader, unless it would move the state back.
     pub fn post(&self, id: TaskId, mut status: TaskStatus) {
-        let node = self.node;
+        let (node, is_frozen) = (self.node, self.controllers.is_paused(id));
         let mut inner = self.lock();
         let Inner { rows, problems, .. } = &mut *inner;
         let Some(row) = rows.get_mut(&id) else { return };
+        // A backup freezes tasks, too. A user's pause is known by its text after the daemon has restarted.
+        row.is_paused = is_frozen && *row.record.status.err == *crate::row::PAUSED;
         if status.state < row.record.status.state {
             return;
         }
@@ -203,13 +205,13 @@ impl Board {
     /// Records a new process of a running task.
     pub fn restarted(&self, id: TaskId, started: ProcessStart) {
         let mut inner = self.lock();
-        let Some(row) = inner
-            .rows
-            .get_mut(&id)
-            .filter(|row| row.record.status.state.is_live())
-        else {
+        let Inner { rows, problems, .. } = &mut *inner;
+        let Some(row) = (rows.get_mut(&id)).filter(|row| row.record.status.state.is_live()) else {
             return;
         };
+        if std::mem::take(&mut row.is_paused) {
+            row.update_remark(problems);
+        }
         row.record.started = Some(started.at);
         row.record.status.pid = Some(started.pid);
         row.record.status.at = row.record.next_time();
@@ -223,8 +225,15 @@ impl Board {
 
     /// Emits an event that is not a change of state.
     pub fn emit(&self, id: TaskId, what: What) {
-        if let Some(row) = self.lock().rows.get(&id) {
-            self.events.send(row.event(what, self.node));
+        let mut inner = self.lock();
+        let Inner { rows, problems, .. } = &mut *inner;
+        let Some(row) = rows.get_mut(&id) else { return };
+        let is_about_pause = matches!(what, What::Paused | What::Unpaused);
+        row.is_paused = matches!(what, What::Paused) || (row.is_paused && !is_about_pause);
+        self.events.send(row.event(what, self.node));
+        if is_about_pause && row.update_remark(problems) {
+            inner.queue(id);
+            self.changed.notify_one();
         }
     }
 
@@ -243,19 +252,8 @@ impl Board {
         if inner.problems == problems {
             return;
         }
-        let mut touched = Vec::new();
-        for row in inner
-            .rows
-            .values_mut()
-            .filter(|row| row.record.status.state == TaskState::Running)
-        {
-            let text = row.remark(&problems);
-            if row.record.status.err != text {
-                row.record.status.err = text;
-                row.record.status.at = row.record.next_time();
-                touched.push(row.record.id);
-            }
-        }
+        let update = |row: &mut Row| row.update_remark(&problems).then_some(row.record.id);
+        let touched: Vec<TaskId> = inner.rows.values_mut().filter_map(update).collect();
         inner.problems = problems;
         touched.into_iter().for_each(|id| inner.queue(id));
         drop(inner);

@@ -8,6 +8,8 @@ use wsw_api::event::{TaskEvent, What};
 use wsw_api::object::Template;
 use wsw_api::{NodeId, ServiceId, TaskId, TaskState, TaskStatus, Time};
 
+pub const PAUSED: &str = "it is paused; run wsw unpause on its node";
+
 /// State of a task that this worker keeps.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TaskRecord {
@@ -45,6 +47,8 @@ pub struct Row {
     pub ends_since: Option<Instant>,
     /// Text about restarts without a manager, for its status while it runs.
     pub note: Option<Arc<str>>,
+    /// A user has frozen its processes.
+    pub is_paused: bool,
 }
 
 impl Row {
@@ -56,13 +60,27 @@ impl Row {
             queued: false,
             ends_since: None,
             note: None,
+            is_paused: false,
         }
     }
 
     /// Error text of its status while it runs, given the problems of published ports.
     pub fn remark(&self, problems: &BTreeMap<ServiceId, Arc<str>>) -> Arc<str> {
         let problem = problems.get(&self.record.service);
-        problem.or(self.note.as_ref()).cloned().unwrap_or_default()
+        match self.is_paused {
+            true => PAUSED.into(),
+            false => problem.or(self.note.as_ref()).cloned().unwrap_or_default(),
+        }
+    }
+
+    /// Brings that text up to date. Returns true if the status has changed.
+    pub fn update_remark(&mut self, problems: &BTreeMap<ServiceId, Arc<str>>) -> bool {
+        let (text, status) = (self.remark(problems), &self.record.status);
+        let differs = status.state == TaskState::Running && status.err != text;
+        if differs {
+            (self.record.status.err, self.record.status.at) = (text, self.record.next_time());
+        }
+        differs
     }
 
     /// Creates an event with the current time, so that a task's events are ordered by time even
