@@ -121,6 +121,7 @@ fn all_machines_are_lost(kind: Kind) {
         "{restored}"
     );
     assert_eq!(new.line("route ca").ok(), authority);
+    assert_eq!(new.line("images --format {{.Tag}}").ok(), "latest\n");
     let visitor = Visitor::at(&new).trusting(&new);
     for name in NAMES {
         assert_eq!(
@@ -185,15 +186,32 @@ fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
     assert_eq!(copy.claim("data")["Backup"]["Plan"], "manual");
     assert_eq!(copy.line("config ls -q").ok(), "");
     assert!(real.problems().is_empty());
+    let snapshots = || real.line("volume snapshots -q data").ok();
+    let before = snapshots();
 
     let other = Node::swarm();
+    Workload::Wasm.load([&other]);
+    Workload::Wasm.create(&other, "db", "source=data", &[]);
+    other.wait_starts("data", 1);
     set_repository(&other, place.path());
-    assert!(
-        other
-            .line("swarm backup")
-            .failed()
-            .contains("belongs to another swarm")
-    );
+    for (node, command, wanted) in [
+        (&copy, "swarm backup", "is a copy"),
+        (&copy, "volume backup data", "is a copy"),
+        (&other, "swarm backup", "belongs to another swarm"),
+        (&other, "volume backup data", "may be another swarm's"),
+    ] {
+        let refusal = node.line(command).failed();
+        assert!(refusal.contains(wanted), "{refusal}");
+    }
+    assert_eq!(snapshots(), before);
+
+    let own = tempfile::tempdir().unwrap();
+    let update = format!("swarm update --backup-to {}", own.path().display());
+    copy.line(&update).ok();
+    copy.line("swarm backup").ok();
+    // A second backup on one day does not displace the first.
+    real.line("swarm backup").ok();
+    assert_eq!(snapshots().lines().count(), 2);
 }
 
 #[test]

@@ -106,7 +106,7 @@ pub const BACKUPS: &[Flag] = &[
     ),
     Flag::string(
         "backup-keep",
-        "Snapshots to keep, or all (default \"7d,4w,6m\")",
+        "Snapshots to keep, or all (default \"10,7d,4w,6m\")",
     ),
     Flag::string(
         "backup-schedule",

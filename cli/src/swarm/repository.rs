@@ -9,6 +9,7 @@ use wsw_api::volume::settings::{
 use wsw_engine_types::volume::{ClusterVolume, SwarmBackups};
 
 const PATH: &str = "/wsw/swarm/backups";
+const STATE: &str = "the swarm's state";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Each flag with its label, and the value that a first repository gives it.
@@ -16,7 +17,7 @@ const SETTINGS: [(&str, &str, Option<&str>); 6] = [
     ("backup-to", BACKUP_TO, None),
     ("backup-secret", BACKUP_SECRET, None),
     ("backup-schedule", BACKUP, Some("0 3 * * *")),
-    ("backup-keep", BACKUP_KEEP, Some("7d,4w,6m")),
+    ("backup-keep", BACKUP_KEEP, Some("10,7d,4w,6m")),
     ("backup-check", BACKUP_CHECK, Some("0 5 * * 0")),
     ("backup-zone", BACKUP_ZONE, None),
 ];
@@ -48,10 +49,30 @@ async fn idle(session: &Session) -> Result<SwarmBackups, Error> {
     }
 }
 
+/// Backs up the state or checks the repository, after what the schedule may have begun.
+async fn run(session: &Session, is_check: bool) -> Result<SwarmBackups, Error> {
+    let query = [("check", is_check.to_string())];
+    loop {
+        idle(session).await?;
+        match session.client.post(PATH, &query, None).await {
+            Err(Error::Daemon { message, .. }) if message.ends_with("is in progress") => {}
+            begun => return begun.map(|_| idle(session))?.await,
+        }
+    }
+}
+
 /// Backs up the volumes and then the state, or checks the repository. A failure does not stop the rest.
 pub(super) async fn back_up(session: &Session, is_check: bool) -> Result<(), Error> {
     let mut errors = Vec::new();
-    if !idle(session).await?.to.is_empty() && !is_check {
+    let known = idle(session).await?;
+    if !known.to.is_empty() && !is_check {
+        // No volume is written to a place before the state has shown whose it is.
+        if known.saves.last.is_none() {
+            let saves = run(session, false).await?.saves;
+            if saves.last.is_none() {
+                return volume::outcome(STATE, saves).map(drop);
+            }
+        }
         let volumes = async || {
             session
                 .client
@@ -69,18 +90,16 @@ pub(super) async fn back_up(session: &Session, is_check: bool) -> Result<(), Err
                 Err(error) => errors.push(error),
             }
         }
-        idle(session).await?;
     }
-    let query = [("check", is_check.to_string())];
-    session.client.post(PATH, &query, None).await?;
-    let own = idle(session).await?;
+    let own = run(session, is_check).await?;
     let done = match (is_check, own.checks.error.as_str()) {
         (true, "") => Ok("The last snapshots were read back.".to_owned()),
         (true, why) => Err(Error::Plain(format!(
             "the backup cannot be read back: {why}"
         ))),
-        (false, _) => volume::outcome("the swarm's state", own.saves)
-            .map(|id| format!("state and images: snapshot {id}")),
+        (false, _) => {
+            volume::outcome(STATE, own.saves).map(|id| format!("state and images: snapshot {id}"))
+        }
     };
     errors.extend(done.and_then(|line| output::line(&line)).err());
     Error::join(errors)

@@ -69,7 +69,7 @@ pub fn outcome(what: &str, backup: VolumeBackup) -> Result<String, Error> {
     match backup.last.filter(|_| backup.error.is_empty()) {
         Some(last) if backup.warning.is_empty() => Ok(short_id(&last).to_owned()),
         Some(last) => Err(Error::Plain(format!(
-            "snapshot {} was saved, but old ones were not removed: {}",
+            "{what}: snapshot {} was saved, but old ones were not removed: {}",
             short_id(&last),
             backup.warning
         ))),

@@ -7,13 +7,15 @@ use crate::Store;
 use crate::volumes::Mounted;
 use std::collections::BTreeMap;
 use wsw_api::automation::STACK;
-use wsw_api::feature::Feature;
 use wsw_api::id::ServiceId;
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
 use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::settings::{self, BACKUP_SECRET, BACKUP_TO, BackupSettings};
 use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
+
+/// Label of a swarm that was restored as a copy: the place of the original's repositories.
+pub(crate) const COPY_OF: &str = "wsw.backup.copy-of";
 
 /// A claimed volume with a schedule or a repository.
 pub struct Configured<'a> {
@@ -23,15 +25,9 @@ pub struct Configured<'a> {
     pub(crate) slot: Option<(ServiceId, u32)>,
 }
 
-/// The swarm's own settings.
-pub fn of_swarm(view: &Store) -> BackupSettings<'_> {
-    let cluster = view.cluster().filter(|_| view.knows(Feature::SwarmBackups));
-    BackupSettings::read(cluster.map(|it| &it.spec.annotations.labels).as_slice())
-}
-
 /// Repository of the swarm's state and images.
 pub fn state_repository(view: &Store) -> Option<Repository> {
-    let own = of_swarm(view);
+    let own = view.backup_settings();
     Some(Repository {
         url: url(own.to?, STATE_REPOSITORY),
         secret: own.secret?.to_owned(),
@@ -53,7 +49,7 @@ pub(crate) fn has_labels(service: &Service) -> bool {
 
 /// Finds all configured volumes. Of several services that have settings for one, the oldest counts.
 pub fn configured(view: &Store) -> BTreeMap<&str, Configured<'_>> {
-    let swarm = of_swarm(view);
+    let swarm = view.backup_settings();
     let services = view
         .services()
         .filter(|own| swarm.to.is_some() || has_labels(own));
@@ -132,7 +128,7 @@ pub fn repository(
     let last = view.volume_claim(volume);
     let last = last.and_then(|claim| Some(claim.backups.last.as_ref()?.0.clone()));
     let labelled = configured(view).get(volume).map(|own| own.repository(view));
-    let swarm = of_swarm(view);
+    let swarm = view.backup_settings();
     let shared = swarm.to.zip(swarm.secret).map(|(to, secret)| Repository {
         url: url(to, volume),
         secret: secret.to_owned(),
@@ -149,6 +145,23 @@ pub fn repository(
         )
     })?;
     Ok(Repository { url, secret })
+}
+
+/// Refuses a backup that could displace the snapshots of another swarm. Only the repository of the state
+/// shows whose a place is, so the volumes wait until that has taken a snapshot.
+pub fn check_writable(view: &Store, name: &str, repository: &Repository) -> Result<(), String> {
+    let is_below = |to: &str| url(to, name) == repository.url;
+    let is_shared = view.backup_settings().to.is_some_and(is_below);
+    let original = (view.cluster()).and_then(|it| it.spec.annotations.labels.get(COPY_OF));
+    if original.is_some_and(|to| !is_shared || is_below(to)) {
+        return Err("this swarm is a copy, and writes only to a new place that it gets with wsw swarm update --backup-to".into());
+    }
+    let saved = view.swarm_backups().and_then(|it| it.saves.last.as_ref());
+    let is_own = saved.map(|it| &it.0.url) == state_repository(view).as_ref().map(|it| &it.url);
+    match is_shared && !is_own && name != STATE_REPOSITORY {
+        true => Err("the place has no backup of this swarm's state yet, and may be another swarm's; run wsw swarm backup".into()),
+        false => Ok(()),
+    }
 }
 
 /// Returns the content of a repository's secret, if it has valid credentials.

@@ -131,7 +131,10 @@ impl Recovery {
         let mut cluster = Cluster::clone(cluster);
         let labels = &mut cluster.spec.annotations.labels;
         labels.insert(BACKUP_TO.into(), self.from.clone());
-        labels.extend(self.is_copy.then(|| (BACKUP.into(), OFF.into())));
+        if self.is_copy {
+            labels.insert(BACKUP.into(), OFF.into());
+            labels.insert(backups::COPY_OF.into(), self.from.clone());
+        }
         let repository = Repository {
             url: backups::url(&self.from, STATE_REPOSITORY),
             secret: old.repository.secret.clone(),

@@ -170,7 +170,7 @@ impl<'a> Mounted<'a> {
         self,
         slot: u32,
     ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, BackupSettings<'a>)> {
-        let (spec, swarm) = (&self.service.spec, crate::backups::of_swarm(self.view));
+        let (spec, swarm) = (&self.service.spec, self.view.backup_settings());
         self.sources().filter_map(move |source| {
             let claim = self.view.volume_claim(&self.name(source, slot)?)?;
             let mut mounts = spec.task.container.mounts.iter();

@@ -14,6 +14,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
+use wsw_api::host_labels;
+use wsw_api::reference::Reference;
 use wsw_api::volume::STATE_REPOSITORY;
 use wsw_api::{Error, NodeId, Result};
 use wsw_dockerapi::backend::{RecoverRequest, RestoreRequest};
@@ -116,11 +118,18 @@ impl Node {
             let imported = self.runtime.images().import(image, digest, &blobs).await;
             imported.map_err(|error| Error::internal(format!("image {image}: {error}")))?;
             let name = image.split('@').next().unwrap_or_default();
+            // A service names its image by the digest, but its Compose file by the tag.
+            let mut current = backup.store.services().map(|it| &it.spec.task.container);
+            let has_tag =
+                Reference::parse(image).is_ok_and(|it| it.tag.is_some() && it.digest.is_some());
+            if has_tag && current.any(|it| host_labels::images(it).contains(image)) {
+                self.runtime.images().tag(image, name).await?;
+            }
             sink.message("", format!("image {name}: restored")).await;
         }
         for survivor in &survivors {
             let name = node_name(&backup.store, survivor);
-            sink.message("", format!("node {name}: it still runs, and keeps its volumes; if this manager has a new address, run wsw swarm join there")).await;
+            sink.message("", format!("node {name}: it still runs, and keeps its volumes; if this manager has a new address, it counts as down until you run there what wsw swarm join-token worker prints")).await;
         }
         let volumes = self.runtime.volumes().list().into_iter();
         backup.recovery = Some(Recovery {

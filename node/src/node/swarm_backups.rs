@@ -17,7 +17,7 @@ use std::time::Duration;
 use wsw_api::control::Write;
 use wsw_api::host_labels;
 use wsw_api::id::JobId;
-use wsw_api::volume::{Backup, BackupProgress, Repository, SwarmBackups, cut};
+use wsw_api::volume::{Backup, BackupProgress, Repository, STATE_REPOSITORY, SwarmBackups, cut};
 use wsw_manager::Manager;
 use wsw_planner::{Store, backups};
 use wsw_runtime::volumes::Restic;
@@ -123,6 +123,7 @@ async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
         view.cluster().ok_or("no swarm")?,
     );
     let tag = format!("{}.{}", cluster.id, cluster.incarnation);
+    backups::check_writable(&view, STATE_REPOSITORY, &own.repository)?;
     restic.open().await?;
     check_owner(&restic, own, &tag).await?;
     let scratch = Scratch::create(&node.paths)?;
@@ -134,13 +135,14 @@ async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
         written.map_err(|error| format!("cannot write to {}: {error}", scratch.0.display()))?;
     }
     let snapshot = restic.back_up(&scratch.0, TOP, Some(&tag), |_| ()).await?;
-    // Earlier snapshots may have it, so they stay.
-    if let Some(image) = missing {
-        return Err(format!(
-            "it lacks the image {image}, which no registry and no node that answers has"
-        ));
-    }
-    let warning = restic.forget(&backup.keep).await.err().as_deref().map(cut);
+    let warning = match missing {
+        // Earlier snapshots may have it, so they stay.
+        Some(image) => Some(format!(
+            "the new one lacks the image {image}, which no registry and no node that answers has"
+        )),
+        None => restic.forget(&backup.keep).await.err(),
+    };
+    let warning = warning.as_deref().map(cut);
     Ok(BackupProgress::Done { snapshot, warning })
 }
 
@@ -207,7 +209,7 @@ async fn export(
 
 /// Reads the last snapshot of the state, and of each volume in the swarm's repository.
 async fn check(view: &Store, own: &SwarmBackups) -> Result<BackupProgress, String> {
-    let to = backups::of_swarm(view).to.unwrap_or_default();
+    let to = view.backup_settings().to.unwrap_or_default();
     let volumes = view.volume_claims().filter_map(|claim| {
         let (repository, _) = claim.backups.last.as_ref()?;
         (repository.url == backups::url(to, &claim.name))

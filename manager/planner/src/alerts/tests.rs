@@ -32,7 +32,8 @@ impl Leader {
         world.create(spec("web", nodes));
         world.settle();
         let (monotonic, wall) = (world.now, world.now);
-        let config = "heartbeat:\n  secret: b\nreceivers:\n  chat:\n    format: slack\n    secret: a\n";
+        let config =
+            "heartbeat:\n  secret: b\nreceivers:\n  chat:\n    format: slack\n    secret: a\n";
         let mut leader = Self {
             alerter: Alerter::new(Default::default(), Clock { monotonic, wall }),
             world,

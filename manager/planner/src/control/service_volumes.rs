@@ -128,7 +128,7 @@ impl<'a> Volume<'a> {
 /// Returns the reasons why a schedule would make no backup, and warnings of volumes that it leaves out.
 fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>) {
     let (mut faults, mut left_out, mut saves_any) = (Vec::new(), Vec::new(), false);
-    let swarm = backups::of_swarm(view);
+    let swarm = view.backup_settings();
     for volume in Volume::all(spec) {
         let backups = BackupSettings::read(&volume.places()).or_repository_of(&swarm);
         let is_own =

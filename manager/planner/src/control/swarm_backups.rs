@@ -15,7 +15,7 @@ use wsw_api::time::Time;
 use wsw_api::volume::settings::{
     self, BACKUP, BACKUP_CHECK, BACKUP_SECRET, BACKUP_TO, BackupSettings,
 };
-use wsw_api::volume::{BackupProgress, SwarmBackups, credentials};
+use wsw_api::volume::{BackupProgress, STATE_REPOSITORY, SwarmBackups, credentials};
 
 type Labels = BTreeMap<String, String>;
 
@@ -43,7 +43,7 @@ pub(super) fn check_labels(view: &Store, old: &Labels, new: &Labels) -> Result<(
 }
 
 fn is_needed(view: &Store, kind: PayloadKind, name: &str) -> bool {
-    kind == PayloadKind::Secret && backups::of_swarm(view).secret == Some(name)
+    kind == PayloadKind::Secret && view.backup_settings().secret == Some(name)
 }
 
 /// Checks a new version of the repository's secret.
@@ -95,6 +95,10 @@ pub(super) fn begin(
             Code::FailedPrecondition,
             "the swarm has no backup yet",
         ));
+    }
+    if !is_check {
+        backups::check_writable(view, STATE_REPOSITORY, &own.repository)
+            .map_err(|why| refuse(Code::FailedPrecondition, why))?;
     }
     swarm_backups::begin(view, &mut own, is_check, view.by_wall_clock(now), mint);
     own.is_requested = true;

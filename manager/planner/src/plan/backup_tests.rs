@@ -245,7 +245,7 @@ fn restore_needs_no_word_from_a_lost_home() {
 fn schedule_swarm(world: &mut World) {
     let mut own = crate::fixture::spec("any", 1);
     label(&mut own);
-    let mut cluster = world.store.cluster().unwrap().clone();
+    let mut cluster = (**world.store.cluster().unwrap()).clone();
     cluster.spec.annotations.labels = own.annotations.labels;
     world.apply(vec![wsw_api::entry::Change::PutCluster(Box::new(cluster))]);
     world.settle();
@@ -264,8 +264,13 @@ fn swarm_backs_up_its_state_at_once_and_each_volume_that_does_not_opt_out() {
         schedule_swarm(&mut world);
         pass(&mut world, HOUR / 60);
         let state = world.store.swarm_backups().unwrap().saves.running.clone();
-        assert_eq!(state.unwrap().repository.url, "/backups/_swarm");
+        let (state, result) = (state.unwrap(), done());
+        assert_eq!(state.repository.url, "/backups/_swarm");
         pass(&mut world, 24 * HOUR);
+        assert_eq!(backups(&world).running, None, "whose place is it?");
+        let id = state.id;
+        world.write(Write::EndSwarmBackup { id, result }).unwrap();
+        pass(&mut world, HOUR);
         let running = backups(&world).running.map(|it| it.repository);
         assert_eq!(running, (!opts_out).then(repository));
     }

@@ -82,6 +82,7 @@ pub(super) fn backup(
 fn begin(view: &Store, volume: &Configured<'_>, id: JobId, at: Time) -> Result<Backup, String> {
     let repository = volume.repository(view)?;
     backups::secret(view, &repository)?;
+    backups::check_writable(view, &volume.claim.name, &repository)?;
     Ok(backup(id, at, repository, &volume.settings))
 }
 
@@ -96,6 +97,7 @@ pub(crate) fn request(
 ) -> Result<Vec<Change>, String> {
     obstacle(view, claim).map_or(Ok(()), Err)?;
     backups::secret(view, repository)?;
+    backups::check_writable(view, &claim.name, repository)?;
     let (id, at) = (JobId::from_bytes(mint()), view.by_wall_clock(now));
     let all = backups::configured(view);
     let own = all.get(claim.name.as_str());

@@ -100,7 +100,11 @@ fn errors_of_tasks_name_their_kind() {
         end(&mut world, web, state, error);
         assert_eq!(kind(&world, web), Some(wanted), "{error}");
         world.update(web, |spec| spec.task.force_update += 1);
-        assert_eq!(kind(&world, web), Some(Kind::Starting), "a new version has not failed");
+        assert_eq!(
+            kind(&world, web),
+            Some(Kind::Starting),
+            "a new version has not failed"
+        );
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn begin(
     } else {
         &mut own.saves
     };
-    work.running = Some(backup(id, wall, repository, &backups::of_swarm(view)));
+    work.running = Some(backup(id, wall, repository, &view.backup_settings()));
     own.is_requested = false;
 }
 
@@ -42,7 +42,7 @@ fn follow(work: &mut Backups, schedule: Option<&Schedule>, retry: Nanos, wall: T
 }
 
 fn next(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Option<SwarmBackups> {
-    let (settings, repository) = (backups::of_swarm(view), backups::state_repository(view)?);
+    let (settings, repository) = (view.backup_settings(), backups::state_repository(view)?);
     let known = view
         .swarm_backups()
         .filter(|it| it.repository == repository);

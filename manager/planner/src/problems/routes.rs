@@ -67,7 +67,7 @@ fn failing(view: &Store) -> impl Iterator<Item = Problem> {
             ..Problem::new(Object::Route.with(name), Kind::RouteFailing, reason)
         };
         let found = found.fixed_by(
-            format!("Look for the cause with wsw service logs {name}. If an update has brought it"),
+            format!("Check that it listens on the port that wsw route ls shows, and read wsw service logs {name}. If an update has brought it"),
             format!("wsw service rollback {name}"),
         );
         found.labelled(&service.spec.annotations.labels)
@@ -108,7 +108,7 @@ fn certificate(view: &Store, facts: &Facts, host: &str, source: &Tls) -> Option<
         return Some(
             missing("no certificate is ordered for a wildcard").fixed_by(
                 "Store one as a secret, and name it",
-                "wsw service update --label-add wsw.http.tls=secret:NAME SERVICE",
+                "wsw service update --label-add wsw.http.tls=secret:SECRET SERVICE",
             ),
         );
     }

@@ -5,7 +5,11 @@ use crate::{Store, backups, strays, volumes};
 use std::cell::LazyCell;
 use wsw_api::problem::{Kind, Object};
 use wsw_api::spec::Availability;
+use wsw_api::time::{HOUR, Nanos};
 use wsw_api::volume::{Backups, CANCELLED, ClaimState, Kinship, VolumeClaim};
+
+/// Delay for a lost volume while another one is restored: its turn may be next.
+const RESTORE_DELAY: Nanos = HOUR;
 
 /// True if a person has to say where the volume's data is.
 pub(super) fn is_lost(view: &Store, claim: &VolumeClaim) -> bool {
@@ -60,10 +64,23 @@ fn trouble(backups: &Backups) -> Option<(Kind, String)> {
     }
 }
 
+/// Returns the advice for a failure of restic.
+fn repair(reason: &str) -> &'static str {
+    match reason.contains("already locked") {
+        true => {
+            "If no other program uses the repository, run restic unlock --remove-all on it. Then"
+        }
+        false => "Remove the cause and try again; a failure prints its reason",
+    }
+}
+
 pub(super) fn problems(view: &Store) -> Vec<Problem> {
-    const REPAIR: &str = "Remove the cause, which wsw doctor shows. Then";
     let uses = LazyCell::new(|| volumes::uses(view));
     let configured = LazyCell::new(|| backups::configured(view));
+    let is_restoring = LazyCell::new(|| {
+        let mut moves = view.volume_claims().filter_map(|it| it.moving.as_ref());
+        moves.any(|it| it.restore.is_some())
+    });
     let mut all = Vec::new();
     for claim in view.volume_claims() {
         let name = claim.name.as_str();
@@ -77,14 +94,18 @@ pub(super) fn problems(view: &Store) -> Vec<Problem> {
                     format!("wsw volume release {name}"),
                 ),
             };
-            let found = Problem {
+            let mut found = Problem {
                 services: users().copied().collect(),
                 ..Problem::new(Object::Volume.with(name), Kind::VolumeLost, reason)
             };
+            if *is_restoring {
+                found.delay = Some(RESTORE_DELAY);
+            }
             all.push(found.fixed_by(advice, fix));
         }
         let is_wanted = || configured.get(name).is_some_and(|it| !it.settings.is_off);
         if let Some((kind, reason)) = trouble(&claim.backups).filter(|_| is_wanted()) {
+            let advice = repair(&reason);
             let found = Problem {
                 services: users().copied().collect(),
                 cause: Some(match is_lost {
@@ -93,15 +114,15 @@ pub(super) fn problems(view: &Store) -> Vec<Problem> {
                 }),
                 ..Problem::new(Object::Backup.with(name), kind, reason)
             };
-            all.push(found.fixed_by(REPAIR, format!("wsw volume backup {name}")));
+            all.push(found.fixed_by(advice, format!("wsw volume backup {name}")));
         }
     }
     let Some(own) = view.swarm_backups() else {
         return all;
     };
-    let of_swarm = |object: Object, kind, reason, fix| Problem {
+    let of_swarm = |object: Object, kind, reason: String, fix| Problem {
         name: "swarm".into(),
-        ..Problem::new(object.with(""), kind, reason).fixed_by(REPAIR, fix)
+        ..Problem::new(object.with(""), kind, &reason).fixed_by(repair(&reason), fix)
     };
     if let Some((kind, reason)) = trouble(&own.saves) {
         all.push(of_swarm(Object::Backup, kind, reason, "wsw swarm backup"));

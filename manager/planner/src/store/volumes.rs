@@ -7,6 +7,7 @@ use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
+use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{MoveProgress, StrayCopy, SwarmBackups, VolumeClaim, VolumeReport, settings};
 
 impl Store {
@@ -35,6 +36,12 @@ impl Store {
     /// Claims of the volumes that are moving.
     pub fn moving_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
         (self.moving_volumes.iter()).filter_map(|name| self.volumes.get(name))
+    }
+
+    /// The swarm's own settings for backups.
+    pub fn backup_settings(&self) -> BackupSettings<'_> {
+        let cluster = self.cluster().filter(|_| self.knows(Feature::SwarmBackups));
+        BackupSettings::read(cluster.map(|it| &it.spec.annotations.labels).as_slice())
     }
 
     /// Backups of the swarm's state, while it has a repository.

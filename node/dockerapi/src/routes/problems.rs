@@ -82,7 +82,7 @@ fn advice(store: &Store, settings: &Settings) -> Vec<String> {
             "nobody is told if the whole swarm fails: name an outside monitor as heartbeat in the config {CONFIG}"
         ));
     }
-    let (swarm, configured) = (backups::of_swarm(store), backups::configured(store));
+    let (swarm, configured) = (store.backup_settings(), backups::configured(store));
     if swarm.is_off {
         all.push(
             "all schedules of backups are off: wsw swarm update --backup-schedule CRON".into(),

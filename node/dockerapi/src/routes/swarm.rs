@@ -83,7 +83,7 @@ pub async fn recover(mut call: Call) -> Answer {
 /// `GET /wsw/swarm/backups`. Without a repository, `To` is empty.
 pub async fn backups(call: Call) -> Answer {
     let store = call.view().await?;
-    let settings = wsw_planner::backups::of_swarm(&store);
+    let settings = store.backup_settings();
     let found = store.swarm_backups().map(|own| SwarmBackups {
         to: settings.to.unwrap_or_default().to_owned(),
         saves: write_backups(&own.saves, Some(&settings), true),
