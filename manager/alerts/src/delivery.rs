@@ -1,5 +1,6 @@
 //! One attempt to deliver a message.
 
+use crate::refusals::refusal;
 use crate::{formats, mail, web};
 use std::time::Duration;
 use wsw_api::alert::Address;
@@ -9,30 +10,6 @@ use wsw_planner::alerts::{Message, Refusal};
 
 /// Time limit of an attempt. The next one sends the message again.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-pub fn refusal(reason: impl Into<String>) -> Refusal {
-    Refusal {
-        reason: reason.into(),
-        retry_after: None,
-    }
-}
-
-/// Describes a failed connection by its kind alone: the texts of libraries quote the address.
-pub fn no_connection(error: &(dyn std::error::Error + 'static)) -> Refusal {
-    let causes = std::iter::successors(Some(error), |it| it.source());
-    let texts: String = causes
-        .skip(1)
-        .map(|it| it.to_string().to_lowercase())
-        .collect();
-    let known = [
-        ("certificate", "its certificate is not trusted for its name"),
-        ("lookup address", "its name does not resolve"),
-        ("refused", "it refuses the connection"),
-        ("unreachable", "it is unreachable"),
-    ];
-    let found = known.into_iter().find(|(word, _)| texts.contains(word));
-    refusal(found.map_or("the connection has failed", |(_, reason)| reason))
-}
 
 pub struct Delivery {
     message: Message,

@@ -12,6 +12,7 @@
 mod delivery;
 mod formats;
 mod mail;
+mod refusals;
 mod web;
 
 use delivery::Delivery;

@@ -2,7 +2,7 @@
 //!
 //! Invariant: password and message leave this machine with TLS only.
 
-use crate::delivery::{no_connection, refusal};
+use crate::refusals::{no_connection, refusal};
 use lettre::message::header::ContentType;
 use lettre::transport::smtp::authentication::Credentials;
 use lettre::transport::smtp::client::{Certificate, Tls, TlsParameters};

@@ -2,8 +2,8 @@
 //!
 //! Never: follows a redirect, or reads a response's body: it may repeat the address.
 
-use crate::delivery::{no_connection, refusal};
 use crate::formats::Request;
+use crate::refusals::{no_connection, refusal};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Url, redirect};
 use wsw_api::alert::Address;
