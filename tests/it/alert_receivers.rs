@@ -49,7 +49,10 @@ fn each_shows_an_alert_and_its_end() {
         "-m aiosmtpd -n -c aiosmtpd.handlers.Mailbox",
     );
     // Debian's Alertmanager reads its templates from /usr/share.
-    let (shell, share) = (PathBuf::from("/bin/sh"), program("alert-receivers/usr/share"));
+    let (shell, share) = (
+        PathBuf::from("/bin/sh"),
+        program("alert-receivers/usr/share"),
+    );
     let script = format!(
         "exec unshare -m sh -c 'mount --bind {} /usr/share && exec {} \"$@\"' - \"$@\"",
         share.display(),

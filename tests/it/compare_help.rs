@@ -180,12 +180,15 @@ fn both_renamed(text: &str) -> String {
 }
 
 fn without_additions(command: &str, page: &str) -> String {
-    let is_added = |line: &&str| {
+    let mut is_added = false;
+    let is_kept = |line: &&str| {
         let first = line.split_whitespace().next().unwrap_or_default();
-        ADDITIONS.contains(&(command, first))
+        // A long description continues on lines that are indented further.
+        let continues = is_added && line.starts_with(&" ".repeat(20));
+        is_added = continues || ADDITIONS.contains(&(command, first));
+        !is_added
     };
-    let lines = page.split_inclusive('\n');
-    lines.filter(|line| !is_added(line)).collect()
+    page.split_inclusive('\n').filter(is_kept).collect()
 }
 
 #[test]

@@ -21,7 +21,11 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 19] = [
+const PARSED_ONLY: [(&str, &str); 23] = [
+    ("wsw-alerts", "would send to other machines"),
+    ("wsw alert test", "would send to other machines"),
+    ("--backup-to", "needs the reader's repository"),
+    ("wsw swarm backup\n", "needs the reader's repository"),
     ("wsw daemon", "the node has its daemon"),
     ("wsw swarm init", "the node is in a swarm"),
     ("wsw swarm join ", "needs another machine"),
@@ -70,7 +74,7 @@ const PORTS: [&str; 4] = ["8080", "8081", "8082", "9000"];
 const IMAGES: [&str; 2] = ["nginx:alpine", "postgres:17"];
 
 /// Files that a reader has and no page shows.
-const TEXTS: [&str; 3] = ["schema.sql", "web.conf", "new-password.txt"];
+const TEXTS: [&str; 4] = ["keys.env", "schema.sql", "web.conf", "new-password.txt"];
 
 /// Pages with a test of their own: one starts and stops a daemon, the other waits for updates.
 const README: &str = "README.md";
@@ -175,7 +179,8 @@ fn commands_of_all_pages_work_in_order() {
             if !PROGRAMS.iter().any(|start| command.starts_with(start)) {
                 continue;
             }
-            if let Some((part, _)) = PARSED_ONLY.iter().find(|(part, _)| command.contains(part)) {
+            let whole = format!("{command}\n");
+            if let Some((part, _)) = PARSED_ONLY.iter().find(|(part, _)| whole.contains(part)) {
                 unused.retain(|(other, _)| other != part);
                 continue;
             }

@@ -150,7 +150,7 @@ fn unhealthy_task_has_failed_although_it_exits_with_0() {
     let node = node_with_image();
     let program = "trap 'exit 0' TERM; echo > /tmp/well; sleep 600 & wait";
     node.line_with(
-        "service create -q --name web --restart-condition on-failure --restart-delay 0s",
+        "service create -q --name web --restart-condition on-failure --restart-delay 0s --stop-signal TERM",
         &[&CHECK[..], &["eon01/infinite", "sh", "-c", program]],
     )
     .ok();

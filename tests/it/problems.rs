@@ -262,6 +262,7 @@ fn of_a_dead_home(workload: Workload) {
         .line(&format!("node update --label-add wsw.alert=off {home}"))
         .ok();
     inbox.follow(manager, &db, || (), &[("NODE", &other)]);
+    inbox.clear();
     manager
         .line(&format!("node update --label-rm wsw.alert {home}"))
         .ok();
@@ -434,7 +435,9 @@ fn of_routes_and_certificates() {
     )
     .ok();
     let router = "--label=traefik.enable=true --label=traefik.http.routers.r";
-    let flags = format!("{router}.rule=Host(`old.localhost`) {router}.middlewares=m --label=traefik.http.services.s.loadbalancer.server.port=80");
+    let flags = format!(
+        "{router}.rule=Host(`old.localhost`) {router}.middlewares=m --label=traefik.http.services.s.loadbalancer.server.port=80"
+    );
     create(&manager, "old", &flags, &lab).ok();
     inbox.subscribe(&manager);
 
@@ -501,7 +504,7 @@ fn of_a_failing_backup(workload: Workload, schedule: &str, kind: &str) {
         manager
             .line("doctor")
             .out
-            .contains("Then: wsw volume backup data")
+            .contains("reason: wsw volume backup data")
     );
     inbox.subscribe(manager);
     let repair = || {

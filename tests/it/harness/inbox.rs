@@ -103,6 +103,10 @@ impl Inbox {
         state.hanging.clear();
     }
 
+    pub fn clear(&self) {
+        self.state.lock().received.clear();
+    }
+
     pub fn received(&self, name: &str) -> Vec<Received> {
         self.state
             .lock()

@@ -13,7 +13,7 @@ use wsw_api::alert::settings::Settings;
 use wsw_api::control::Write;
 use wsw_api::release::{DEFAULT_TIMEOUT, Release};
 use wsw_api::spec::NodeRole;
-use wsw_api::time::{DAY, HOUR, MINUTE, Nanos, SECOND};
+use wsw_api::time::{HOUR, MINUTE, Nanos, SECOND};
 use wsw_planner::alerts::{Alerter, Clock};
 use wsw_planner::problems::{Facts, Problems};
 use wsw_planner::release;
@@ -34,8 +34,8 @@ struct Watched {
 impl Watched {
     async fn look(&mut self) {
         let common = &self.small.world.common;
-        let managers = (0..MANAGERS).filter_map(|it| Some((it, common.net.door(it)?)));
-        let leader = managers.filter(|(_, door)| door.manager.leads()).last();
+        let mut managers = (0..MANAGERS).filter_map(|it| Some((it, common.net.door(it)?)));
+        let leader = managers.find(|(_, door)| door.manager.leads());
         (self.alerter).take_if(|(host, _)| leader.as_ref().is_none_or(|it| it.0 != *host));
         let Some((host, door)) = leader else { return };
         let (view, wall, monotonic) = (door.manager.store(), host::now(), host::now());
@@ -151,12 +151,12 @@ async fn use_then_lose_a_worker(period: Nanos) -> Result<(), String> {
     Ok(())
 }
 
-/// In its full size, the clusters add up to a week.
+/// In its full size, each seed is a busy day of about 16 events, without the idle time between them.
 #[test]
 fn only_a_fault_that_lasts_is_a_message() {
     for seed in 0..sized(1, 7) {
         chance::begin(seed);
-        let result = with_panics(|| block_on(use_then_lose_a_worker(sized(HOUR / 2, DAY))));
+        let result = with_panics(|| block_on(use_then_lose_a_worker(sized(HOUR / 4, 2 * HOUR))));
         assert_eq!(result, Ok(()), "seed {seed}");
     }
 }

@@ -22,7 +22,7 @@ pub fn all() -> Vec<Form> {
         stacks: ["shop".into()].into(),
         since: Time(1),
         ended: Some(Time(2)),
-        told: [("a".into(), Told::Open(Time(3))), ("b".into(), Told::End)].into(),
+        told: [("A".into(), Told::Open(Time(3))), ("B".into(), Told::End)].into(),
     };
     let rows = vec![
         (alert.subject.clone(), Some(Arc::new(alert))),

@@ -90,7 +90,8 @@ pub fn form<T: Serialize + DeserializeOwned + Debug>(how: How, name: &str, value
 /// All forms that have stored bytes.
 pub fn all() -> Vec<Form> {
     let all = frames::all().into_iter().chain(stored::all());
-    all.chain(volumes::all()).chain(alerts::all())
+    all.chain(volumes::all())
+        .chain(alerts::all())
         .chain(keyvalue::all())
         .chain(gateway::all())
         .chain(releases::all())
