@@ -445,7 +445,7 @@ try {
     const tab = await open(link);
     await tab.waitForSelector('#canvas[data-tasks]:not([data-tasks="0"])');
     assert.ok(!tab.url().includes("#"), "the token leaves the address");
-    await tab.getByText("leader").waitFor();
+    await tab.getByText("leader ·").waitFor();
     await tab.waitForSelector(".problem, .calm");
     await look(tab, "daemon");
     const phone = await open(link, PHONE);
