@@ -370,6 +370,10 @@ fn of_managers() {
     );
     managers.nodes[1].kill();
     let first = &managers.nodes[0];
+    // The leader takes this write, and can never commit it.
+    let write = ["config", "create", "pending", "/proc/version"];
+    let _client =
+        crate::harness::Follow::start(&mut first.client(crate::harness::WSW.as_ref(), &write));
     let problem = first.problem("swarm", "no leader");
     inbox.wait_status(&problem, "open");
     first.fix(&problem, &[]).ok();

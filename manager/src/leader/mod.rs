@@ -149,7 +149,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
                 break exit;
             }
             if !self.rests()
-                && let Err(exit) = self.round().await
+                && let Err(exit) = self.round(stop).await
             {
                 break exit;
             }

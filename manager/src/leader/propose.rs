@@ -16,6 +16,7 @@ use openraft::type_config::async_runtime::AsyncRuntime;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 use wsw_api::Error;
 use wsw_api::entry::{ApplyResult, Change, Entry, Outcome};
@@ -25,6 +26,8 @@ use wsw_planner::{Draft, Encoding, feature_level};
 
 /// Pause between attempts to propose while the answers to heartbeats are late.
 const LEASE_RETRY_DELAY: Duration = Duration::from_millis(20);
+/// Time for which a manager that stops waits for the entry in progress.
+const STOP_PATIENCE: Duration = Duration::from_secs(3);
 
 /// Queued writes by request id. A client that retries has several under one id.
 type QueuedWrites = BTreeMap<RequestId, Vec<QueuedWrite>>;
@@ -32,7 +35,7 @@ type ProposeError<RT> = RaftError<Types<RT>, ClientWriteError<Types<RT>>>;
 
 impl<RT: AsyncRuntime> Leader<'_, RT> {
     /// Drafts and proposes everything that is due.
-    pub(super) async fn round(&mut self) -> Result<(), Exit> {
+    pub(super) async fn round(&mut self, stop: &CancellationToken) -> Result<(), Exit> {
         if self.node.space.is_low() && !self.node.space.restore() {
             self.refuse_writes();
             return Ok(());
@@ -73,7 +76,7 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
         if let Some(rest) = pace::rest(self.workers.sessions(), planning) {
             self.rests_until = Instant::now() + rest;
         }
-        self.propose_all(entries, encoding, waiting).await
+        self.propose_all(entries, encoding, waiting, stop).await
     }
 
     fn write(&mut self, draft: &mut Draft, queued: &QueuedWrite) -> wsw_api::Result<Outcome> {
@@ -90,6 +93,7 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
         entries: Vec<Entry>,
         encoding: Encoding,
         mut waiting: QueuedWrites,
+        stop: &CancellationToken,
     ) -> Result<(), Exit> {
         for entry in entries {
             let requests: Vec<_> = entry.requests.clone();
@@ -104,6 +108,11 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
                     let reason = "this manager was removed from the Raft group";
                     answer_lost(&requests, waiting, true, reason);
                     return Err(Exit::Lost);
+                }
+                () = Box::pin(stopped(stop)) => {
+                    let requests: Vec<_> = requests.iter().map(|(id, _)| *id).collect();
+                    answer_lost(&requests, waiting, true, "this manager has stopped");
+                    return Err(Exit::Stopped);
                 }
             };
             match proposed {
@@ -237,6 +246,13 @@ async fn removed<RT: AsyncRuntime>(raft: &RaftOf<RT>) {
             std::future::pending::<()>().await;
         }
     }
+}
+
+/// Completes some time after the manager was told to stop. An entry that was appended just before the
+/// majority was lost is never committed.
+async fn stopped(stop: &CancellationToken) {
+    stop.cancelled().await;
+    tokio::time::sleep(STOP_PATIENCE).await;
 }
 
 /// Answers all waiting writes after the leadership was lost. `unknown`: those in `proposed` may
