@@ -167,6 +167,7 @@ mod overlay_wasm;
 mod placement;
 mod ports;
 mod problems;
+mod problems_routes;
 mod python_client;
 mod reach;
 mod reach_faults;
