@@ -1,0 +1,5 @@
+services:
+  common:
+    image: box
+    env_file: beside.env
+    environment: {INHERITED: parent, OVERRIDDEN: parent}
