@@ -106,6 +106,8 @@ pub enum Feature {
     Alerts,
     /// Backups of the whole swarm to one repository.
     SwarmBackups,
+    /// Services that join others, hooks, one-off tasks, and releases that replace services and networks.
+    Compose,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -133,7 +135,8 @@ impl Feature {
             | Self::Checksums
             | Self::Swap
             | Self::Alerts
-            | Self::SwarmBackups => 12,
+            | Self::SwarmBackups
+            | Self::Compose => 12,
             Self::Test => 1_000,
         }
     }

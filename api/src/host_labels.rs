@@ -6,11 +6,13 @@
 use crate::api_socket;
 use crate::confine::{Confinement, Seccomp};
 use crate::error::{Error, Result};
+use crate::hooks::{self, POST_START, PRE_STOP};
 use crate::payload::{PayloadKind, PayloadRef};
 use crate::reference::Parts;
 use crate::spec::ContainerSpec;
 use crate::standalone::{
-    Device, DeviceRequest, HostOptions, ImageMount, Namespace, device_rules, security_option,
+    Device, DeviceRequest, HostOptions, ImageMount, Namespace, NetworkMode, device_rules,
+    read_tmpfs, security_option,
 };
 use std::collections::BTreeMap;
 
@@ -28,12 +30,21 @@ pub const CPUSET: &str = "wsw.cpuset";
 pub const CPU_SHARES: &str = "wsw.cpu-shares";
 pub const MEMORY_SWAP: &str = "wsw.memory-swap";
 pub const DOMAINNAME: &str = "wsw.domainname";
+/// `none`, or `service:NAME`.
+pub const NETWORK_MODE: &str = "wsw.network-mode";
+/// Beginning of a value that names the service whose namespace a task joins.
+pub const SERVICE: &str = "service:";
+/// Marks the task of `wsw service run`, and names the service that it was copied from. Such a task is
+/// started by a client.
+pub const ONE_OFF: &str = "wsw.one-off";
+/// Beginning of `wsw.tmpfs.TARGET=OPTIONS`: further options of a tmpfs mount.
+pub const TMPFS: &str = "wsw.tmpfs.";
 /// Beginning of `wsw.image-mount.TARGET=IMAGE [PATH]`: files of an image, read-only.
 pub const IMAGE_MOUNT: &str = "wsw.image-mount.";
 /// Beginning of `wsw.secret-env.VARIABLE=SECRET`.
 pub const SECRET_ENV: &str = "wsw.secret-env.";
 
-const OPTIONS: [&str; 15] = [
+const OPTIONS: [&str; 18] = [
     api_socket::LABEL,
     PRIVILEGED,
     DEVICES,
@@ -49,25 +60,53 @@ const OPTIONS: [&str; 15] = [
     CPU_SHARES,
     MEMORY_SWAP,
     DOMAINNAME,
+    NETWORK_MODE,
+    POST_START,
+    PRE_STOP,
 ];
+/// Labels that can name a service to join.
+const JOINS: [&str; 4] = [NETWORK_MODE, PID, IPC, UTS];
 
 /// True for a label that only containers can have.
 pub fn is_option(name: &str) -> bool {
-    OPTIONS.contains(&name) || name.starts_with(IMAGE_MOUNT)
+    OPTIONS.contains(&name) || name.starts_with(IMAGE_MOUNT) || name.starts_with(TMPFS)
 }
 
 pub fn is_known(name: &str) -> bool {
-    is_option(name) || name.starts_with(SECRET_ENV)
+    is_option(name) || name.starts_with(SECRET_ENV) || name == ONE_OFF
+}
+
+impl ContainerSpec {
+    /// Returns the services whose namespaces its tasks join. The first one decides about their node.
+    pub fn joins(&self) -> impl Iterator<Item = &str> {
+        let values = JOINS.iter().filter_map(|name| self.labels.get(*name));
+        values.filter_map(|value| value.strip_prefix(SERVICE))
+    }
+
+    pub fn is_one_off(&self) -> bool {
+        self.labels.contains_key(ONE_OFF)
+    }
+
+    /// True if only nodes with [`Feature::Compose`](crate::feature::Feature) can run its tasks.
+    pub fn has_compose_options(&self) -> bool {
+        let is_new = |name: &String| {
+            [NETWORK_MODE, POST_START, PRE_STOP, ONE_OFF].contains(&name.as_str())
+                || name.starts_with(TMPFS)
+        };
+        self.labels.keys().any(is_new) || self.joins().next().is_some() || self.clears_entrypoint()
+    }
 }
 
 /// Checks all of these labels of a container.
 pub fn check(container: &ContainerSpec) -> Result<()> {
     let (mut host, mut confinement) = Default::default();
     apply(&container.labels, &mut host, &mut confinement)?;
+    hooks::parse(&container.labels, POST_START)?;
+    hooks::parse(&container.labels, PRE_STOP)?;
     secret_env(container).map(drop)
 }
 
-/// Adds the options of the labels.
+/// Adds the options of the labels. A joined service stands in the place of a container, by its name.
 pub fn apply(
     labels: &BTreeMap<String, String>,
     host: &mut HostOptions,
@@ -89,13 +128,20 @@ fn set(
     confinement: &mut Confinement,
 ) -> Result<(), &'static str> {
     let items = || value.split(',').map(str::trim);
+    let joined = value.strip_prefix(SERVICE).filter(|it| !it.is_empty());
     let namespace = || match value {
+        _ if name != CGROUPNS
+            && let Some(service) = joined =>
+        {
+            Ok(Namespace::Container(service.into()))
+        }
         "host" => Ok(Namespace::Host),
         "private" => Ok(Namespace::Private),
         "shareable" if name == IPC => Ok(Namespace::Shareable),
         "none" if name == IPC => Ok(Namespace::WithoutMemory),
-        _ if name == IPC => Err("host, private, shareable or none"),
-        _ => Err("host or private"),
+        _ if name == IPC => Err("host, private, shareable, none or service:NAME"),
+        _ if name == CGROUPNS => Err("host or private"),
+        _ => Err("host, private or service:NAME"),
     };
     match name {
         api_socket::LABEL if value == api_socket::DISCOVERY => {}
@@ -145,6 +191,17 @@ fn set(
         }
         DOMAINNAME if !value.contains(char::is_control) => value.clone_into(&mut host.domain),
         DOMAINNAME => return Err("a domain name"),
+        NETWORK_MODE if value == "none" => host.network = Some(NetworkMode::None),
+        NETWORK_MODE => {
+            let service = joined.ok_or("none or service:NAME")?;
+            host.network = Some(NetworkMode::Container(service.into()));
+        }
+        POST_START | PRE_STOP => {}
+        _ if let Some(target) = name.strip_prefix(TMPFS) => {
+            let want = "options such as exec,uid=1000, and an absolute target in the label's name";
+            let (_, options) = read_tmpfs(target, value).map_err(|_| want)?;
+            host.mount_options.insert(target.to_owned(), options);
+        }
         _ => {
             let mount = image_mount(name, value);
             let want = "IMAGE or IMAGE PATH, and an absolute target in the label's name";
@@ -316,6 +373,10 @@ mod tests {
             (GPUS, "0"),
             (SHM_SIZE, "99999999999999g"),
             (PID, "container:a"),
+            (PID, "service:"),
+            (CGROUPNS, "service:a"),
+            (NETWORK_MODE, "bridge"),
+            ("wsw.tmpfs./run", "colour=red"),
             (SECURITY_OPT, "seccomp=/etc/profile.json"),
             (CPUSET, "0-"),
             ("wsw.image-mount./", "site"),

@@ -28,6 +28,7 @@ pub mod files;
 pub mod gateway;
 pub mod generic;
 pub mod health;
+pub mod hooks;
 pub mod host_labels;
 pub mod id;
 pub mod image;

@@ -45,6 +45,14 @@ impl LocalTask {
             _ => false,
         }
     }
+
+    /// Returns true for a one-off task that is prepared, and that no client has started.
+    pub fn awaits_client(&self) -> bool {
+        let is_one_off = |template: &Arc<Template>| template.spec.container.is_one_off();
+        self.status.state == TaskState::Starting
+            && self.started.is_none()
+            && self.template.as_ref().is_some_and(is_one_off)
+    }
 }
 
 impl ContainerState {

@@ -22,6 +22,7 @@ pub enum Purpose {
     Usage,
     /// A node asks a manager for one of its tasks that has the [socket for tools](crate::api_socket).
     Discovery,
-    /// A manager asks what the node has of some [data](crate::volume::data::Found).
+    /// A manager asks what the node has of some [data](crate::volume::data::Found), or passes on the
+    /// [import or export](crate::volume::transfer) of a volume.
     Data,
 }

@@ -8,7 +8,8 @@
 //! Owns: the stored shapes. A release may be larger than an entry of the log, so its parts are
 //! stored first, and one small entry begins it.
 
-use crate::id::TaskId;
+use crate::id::{NetworkId, TaskId};
+use crate::network::NetworkSpec;
 use crate::registry::RegistryAuth;
 use crate::spec::ServiceSpec;
 use crate::time::{Nanos, SECOND, Time};
@@ -44,6 +45,16 @@ pub struct Release {
     /// Earlier release whose services this one brings back. It runs no job.
     pub restores: Option<u64>,
     pub failure: Option<Failure>,
+    /// Networks that it replaces, once it has removed their services.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub networks: Vec<NetworkSwap>,
+}
+
+/// A network, and one that cannot exist beside it because of its name or its subnet.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NetworkSwap {
+    pub old: (NetworkId, NetworkSpec),
+    pub new: (NetworkId, NetworkSpec),
 }
 
 impl Release {
@@ -110,6 +121,10 @@ pub struct Part {
     pub step: Step,
     /// The spec that the release has replaced; none if it has created the service. `apply` sets it.
     pub before: Option<Arc<ServiceSpec>>,
+    /// The service is removed before anything else is written, in the release and in its rollback: no
+    /// update leads from one spec to the other, or it trades a port or an address with another service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_replaced: bool,
 }
 
 /// Progress of a release with one service.
@@ -120,4 +135,6 @@ pub enum Step {
     Waiting,
     Applied(Time),
     Reverted(Time),
+    /// A service that is replaced has been removed, and is still to be created.
+    Cleared,
 }

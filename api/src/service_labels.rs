@@ -20,13 +20,16 @@ pub const PLACEMENT: &str = "wsw.placement";
 pub const STOPPED: &str = "wsw.stopped";
 /// Virtual IPs that the service asks for, at most one in each of its networks.
 pub const VIP: &str = "wsw.vip";
+/// `true` for a service that behaves as under Compose: its names lead to a task from within that task, its
+/// tasks are reached while none is healthy yet, and one that completes does not fail an update.
+pub const COMPOSE: &str = "wsw.compose";
 /// Label of a new network: the prefix length of a subnet that is larger than the pool's default.
 pub const NETWORK_PREFIX: &str = "wsw.network.prefix-length";
 
 type Labels = BTreeMap<String, String>;
 
 pub fn is_known(name: &str) -> bool {
-    [PLACEMENT, STOPPED, VIP].contains(&name) || name.starts_with(PUBLISH)
+    [COMPOSE, PLACEMENT, STOPPED, VIP].contains(&name) || name.starts_with(PUBLISH)
 }
 
 impl ServiceSpec {
@@ -49,6 +52,10 @@ impl TaskSpec {
 
 pub fn is_binpack(labels: &Labels) -> bool {
     labels.get(PLACEMENT).is_some_and(|it| it == "binpack")
+}
+
+pub fn is_compose(labels: &Labels) -> bool {
+    labels.get(COMPOSE).is_some_and(|it| it == "true")
 }
 
 pub fn is_stopped(labels: &Labels) -> bool {
@@ -87,7 +94,9 @@ pub fn check(spec: &ServiceSpec) -> Result<()> {
             PLACEMENT if value == "binpack" && spec.annotations.labels.contains_key(REBALANCE) => {
                 format!("the label {REBALANCE} would spread the tasks again")
             }
-            STOPPED if !matches!(value.as_str(), "true" | "false") => want("true or false"),
+            COMPOSE | STOPPED if !matches!(value.as_str(), "true" | "false") => {
+                want("true or false")
+            }
             STOPPED if spec.mode.is_job() => "a job cannot be stopped; remove it".into(),
             VIP if vips(&spec.annotations.labels).count() != value.split(',').count() => {
                 want("IPv4 addresses such as 10.0.5.7")

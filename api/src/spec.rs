@@ -124,6 +124,16 @@ impl ContainerSpec {
         entrypoint: &'a [String],
         cmd: &'a [String],
     ) -> (&'a [String], &'a [String]) {
+        if self.clears_entrypoint() {
+            return (
+                &[],
+                if self.args.is_empty() {
+                    cmd
+                } else {
+                    &self.args
+                },
+            );
+        }
         let own = if self.command.is_empty() {
             entrypoint
         } else {
@@ -135,6 +145,11 @@ impl ContainerSpec {
             cmd
         };
         (own, args)
+    }
+
+    /// True for Docker's notation of no entry point at all: one empty word.
+    pub fn clears_entrypoint(&self) -> bool {
+        self.command == [""]
     }
 
     /// SwarmKit's default: 10 s.

@@ -9,6 +9,7 @@ mod copies;
 pub mod data;
 mod moving;
 pub mod settings;
+pub mod transfer;
 
 pub use backup::{
     Backup, BackupProgress, Backups, CANCELLED, Repository, STATE_REPOSITORY, Snapshot,
@@ -26,6 +27,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+/// Label of a volume that a release has named, in the place of an anonymous one.
+pub const NAMED: &str = "wsw.anonymous";
 /// Label of a volume that was created without a name: by default `volume prune` removes only these.
 /// Docker's.
 pub const ANONYMOUS: &str = "com.docker.volume.anonymous";

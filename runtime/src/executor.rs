@@ -58,6 +58,8 @@ pub struct TaskRequest {
     pub secret_env: Vec<PayloadData>,
     /// Options that a service sets by labels. The runtime fills them in.
     pub labelled: Option<Arc<HostOptions>>,
+    /// Running tasks whose namespaces it joins, by the names of their services.
+    pub joined: BTreeMap<String, TaskId>,
     /// Overlay networks, in the order of the spec's attachments.
     pub networks: Vec<Attachment>,
     /// Set for a standalone container.
@@ -95,8 +97,13 @@ impl TaskRequest {
 
     /// True if the task is on the network of its node.
     pub(crate) fn is_on_node_network(&self) -> bool {
-        let network = self.standalone.as_ref().map(|one| &one.settings.network);
-        self.spec.host_network || network == Some(&NetworkMode::Host)
+        self.spec.host_network || self.network_mode() == Some(&NetworkMode::Host)
+    }
+
+    /// The network of a standalone container, or the one that a service sets by a label.
+    pub(crate) fn network_mode(&self) -> Option<&NetworkMode> {
+        let own = self.standalone.as_ref().map(|one| &one.settings.network);
+        own.or_else(|| self.labelled.as_ref()?.network.as_ref())
     }
 }
 

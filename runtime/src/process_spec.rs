@@ -158,6 +158,7 @@ pub(crate) mod tests {
             payloads: Vec::new(),
             secret_env: Vec::new(),
             labelled: None,
+            joined: Default::default(),
             networks: Vec::new(),
             standalone: None,
         }

@@ -291,7 +291,10 @@ impl AgentLoop {
             Event::Publish => self.publish(),
             // The next call of `next` finds the frame.
             Event::PauseOver | Event::Demand => {}
-            Event::Statuses => self.statuses(),
+            Event::Statuses => {
+                self.agent.tasks.follow_joined();
+                self.statuses();
+            }
             Event::Volumes => self.report_volumes(),
             Event::Problems => self.problems(),
             Event::Gateway => self.report_gateway(),

@@ -200,6 +200,8 @@ impl Board {
                 self.events.send(row.event(what, self.node));
             }
         }
+        // Other tasks may wait to join it.
+        self.changed.notify_one();
     }
 
     /// Records a new process of a running task.

@@ -95,27 +95,44 @@ pub async fn usage(board: &Board, task: TaskId) -> Result<Usage> {
         .map_err(|error| refused(&error))
 }
 
-/// Streams of a running task; none for a Wasm task without input. `ends`: the input of a Wasm task
-/// ends with that of this client.
+/// Starts a one-off task that waits for its client.
+pub async fn start(board: &Board, task: TaskId) -> Result<()> {
+    if let Some(signal) = board.controllers.start_signal(task) {
+        signal.cancel();
+    }
+    let has_begun = |row: &TaskRecord| row.started.is_some() || !row.status.state.is_live();
+    match wait(board, task, has_begun).await {
+        Some(row) if row.started.is_some() => Ok(()),
+        row => Err(Error::invalid(
+            row.map(|it| it.status.err.to_string()).unwrap_or_default(),
+        )),
+    }
+}
+
+/// Streams of a running task; none for a Wasm task without input. With `is_one_off` the task is still to
+/// start, and its input ends with that of this client.
 pub async fn attach(
     readers: &Arc<Readers>,
     task: TaskId,
     input: bool,
-    ends: bool,
+    is_one_off: bool,
 ) -> Result<Option<AttachStreams>> {
     let board = &readers.board;
     let controller = board.controllers.of(task)?;
     let streams = if let Some(container) = controller.interactive()? {
         container.attach(input).await?
-    } else if input && let Some(input) = controller.guest_input(ends) {
-        let (client, output) = tokio::sync::mpsc::channel(1);
-        readers.follow(task, clock::wall(), client);
-        AttachStreams {
-            input: Some(input),
-            output,
-        }
     } else {
-        return Ok(None);
+        let input = input.then(|| controller.guest_input(is_one_off)).flatten();
+        if input.is_none() && !is_one_off {
+            return Ok(None);
+        }
+        let exact = is_one_off.then(|| controller.guest_output()).flatten();
+        let output = exact.unwrap_or_else(|| {
+            let (client, output) = tokio::sync::mpsc::channel(1);
+            readers.follow(task, clock::wall(), client);
+            output
+        });
+        AttachStreams { input, output }
     };
     board.emit(task, What::Attached);
     Ok(Some(streams))

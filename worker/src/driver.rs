@@ -8,6 +8,7 @@
 //! Never: decides what to do next, writes to disk, communicates with the leader.
 
 mod exit;
+mod hooks;
 mod start;
 
 use crate::board::Board;
@@ -24,7 +25,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::health::State;
 use wsw_api::task::UNHEALTHY;
-use wsw_api::{TaskId, TaskState, TaskStatus};
+use wsw_api::{DesiredState, TaskId, TaskState, TaskStatus, Template};
 use wsw_runtime::{Controller, Error, Exit};
 
 /// Time after which SIGKILL is sent again.
@@ -40,6 +41,7 @@ pub struct Driver {
     pub started: bool,
     /// Time between SIGTERM and SIGKILL.
     pub grace: Duration,
+    pub template: Arc<Template>,
     pub target: watch::Receiver<Target>,
     pub board: Arc<Board>,
     pub limits: Arc<CallLimits>,
@@ -68,6 +70,9 @@ struct Run {
     pid: Option<u32>,
     /// Present while a task with a health check is up.
     health_checker: Option<HealthChecker>,
+    /// Present while the hooks after its start run.
+    hooks: Option<AbortOnDropHandle<Result<(), String>>>,
+    hook_failure: Option<String>,
 }
 
 impl Driver {
@@ -98,9 +103,11 @@ impl Driver {
             error: None,
             pid,
             health_checker: None,
+            hooks: None,
+            hook_failure: None,
         };
         if started {
-            run.start_health_check();
+            run.after_start();
         }
         if run.facts.state == TaskState::Running {
             run.driver.controller.serve();
@@ -131,7 +138,10 @@ impl Run {
 
     fn read_target(&mut self) {
         let target = *self.driver.target.borrow_and_update();
-        self.facts.desired = target.desired;
+        self.facts.desired = match target.has_lost_partner {
+            true => target.desired.max(DesiredState::Shutdown),
+            false => target.desired,
+        };
         self.facts.kill = target.kill;
     }
 
@@ -183,6 +193,12 @@ impl Run {
                 None => std::future::pending().await,
             }
         };
+        let hooks = async {
+            match &mut self.hooks {
+                Some(hooks) => hooks.await.unwrap_or_else(|broken| Err(broken.to_string())),
+                None => std::future::pending().await,
+            }
+        };
         let result = tokio::select! {
             result = call => result.unwrap_or_else(|broken| Err(Error::Temporary(format!("waiting for its end: {broken}")))),
             state = health => {
@@ -193,19 +209,19 @@ impl Run {
                 }
                 return Event::Recheck;
             }
+            result = hooks => return self.after_hooks(result),
             () = overdue => {
                 self.deadline = None;
                 return Event::Overdue;
             }
             _ = changed(&mut self.driver.target) => return Event::Recheck,
         };
-        self.waiting = None;
-        self.health_checker = None;
+        (self.waiting, self.health_checker, self.hooks) = (None, None, None);
         match result {
             Ok(mut exit) => {
                 let is_unhealthy = self.facts.health == State::Unhealthy;
                 if is_unhealthy && exit.reason.is_none() {
-                    exit.reason = Some(UNHEALTHY.into());
+                    exit.reason = Some(self.hook_failure.take().unwrap_or(UNHEALTHY.into()));
                 }
                 let (failed, ran) = (exit.code != 0 || !exit.ran || is_unhealthy, exit.ran);
                 self.exit = Some(exit);

@@ -121,6 +121,16 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String)
         stderr: true,
         ..Command::default()
     };
+    run(board, task, command, Duration::from_nanos(check.timeout)).await
+}
+
+/// Runs a command in a container, and returns its exit code and output.
+pub async fn run(
+    board: &Arc<Board>,
+    task: TaskId,
+    command: Command,
+    timeout: Duration,
+) -> (i32, String) {
     let begun = async {
         let id = execs::create(board, task, command)?;
         let streams = execs::start(board, &id, None).await?;
@@ -132,7 +142,6 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String)
         Err(error) => return (NO_CODE, error.message),
     };
     let (mut output, mut cut) = (Vec::new(), false);
-    let timeout = Duration::from_nanos(check.timeout);
     let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
     let mut late = false;
     loop {

@@ -25,6 +25,8 @@ pub struct Target {
     pub is_kept: bool,
     /// The exit status is committed and stored, or the task was removed: the bundle may be removed.
     pub may_release: bool,
+    /// A task that it joins has exited or is to stop.
+    pub has_lost_partner: bool,
 }
 
 /// Progress of stopping a task.

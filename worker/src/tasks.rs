@@ -7,6 +7,7 @@
 //! once it has exited.
 //! Never: communicates with the leader. [`crate::agent`] is the only owner and caller.
 
+mod joins;
 mod leave;
 mod offline;
 mod removal;
@@ -71,6 +72,8 @@ pub struct Tasks {
     targets: BTreeMap<TaskId, watch::Sender<Target>>,
     /// New tasks without a driver, until a manager has sent what they need.
     waiting: BTreeSet<TaskId>,
+    /// Tasks with a driver that have joined others; none while those of an adopted one are unknown.
+    joiners: BTreeMap<TaskId, Option<joins::Joined>>,
     /// Running tasks that the file lacks because it is damaged, until a manager has sent the set.
     unlisted: Vec<AdoptedTask>,
     /// Removals of bundles without a driver.
@@ -134,6 +137,7 @@ impl Tasks {
             drivers,
             targets,
             waiting: BTreeSet::new(),
+            joiners: BTreeMap::new(),
             unlisted: Vec::new(),
             reapers,
             removals: BTreeMap::new(),
@@ -196,6 +200,7 @@ impl Tasks {
         }
         // Before the return without changes: payloads and credentials do not count as such.
         self.start_waiting();
+        self.follow_joined();
         if concerns_dependencies {
             self.store_dependencies();
         }

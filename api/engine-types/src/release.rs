@@ -23,6 +23,7 @@ model! {
     /// A service that names its networks, secrets and configs. With `Pull` its image is looked up even
     /// if the name is the same. `Unbuilt` is for a dry run: the image does not exist yet.
     /// `UpdateOverlaps` and `RollbackOverlaps` say that the project itself asks for `start-first`.
+    /// `VolumesFrom` names services whose anonymous volumes it mounts, with `:ro` if it only reads them.
     ReleasedService {
         spec: ServiceSpec = "Spec",
         pull: bool = "Pull",
@@ -30,6 +31,7 @@ model! {
         auth: String = "RegistryAuth",
         update_overlaps: bool = "UpdateOverlaps",
         rollback_overlaps: bool = "RollbackOverlaps",
+        volumes_from: Vec<String> = "VolumesFrom",
     }
 }
 
@@ -49,6 +51,7 @@ whole! {
         name: String = "Name",
         fate: String = "Fate",
         node: String = "Node",
+        node_id: String = "NodeID",
         size: Option<u64> = "Size",
     }
     /// `Action` is `create`, `update`, `remove` or `none`.

@@ -279,6 +279,9 @@ pub struct HostOptions {
     pub console: Option<Size>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub device_limits: Vec<DeviceLimit>,
+    /// Network of a service's task that has none of its own.
+    #[serde(skip)]
+    pub network: Option<NetworkMode>,
 }
 
 /// Returns the container that a full id (64 hexadecimal digits) or the text of a [`TaskId`] names.

@@ -93,6 +93,7 @@ mod tests {
             fate: fate.into(),
             node: node.into(),
             size,
+            ..PlannedData::default()
         };
         let mut plan = ReleasePlan {
             number: 2,

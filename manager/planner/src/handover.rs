@@ -59,8 +59,11 @@ impl<'a> Handover<'a> {
                 (Step::Applied(_), false) => (old, new, true),
                 (Step::Applied(_), true) => (new, old, false),
                 (Step::Reverted(_), true) => (new, old, true),
+                (Step::Cleared, _) => (None, if is_back { old } else { new }, false),
                 _ => continue,
             };
+            // A replaced service has exited before any other is written.
+            let from = from.filter(|_| !part.is_replaced);
             let (had, gets) = (uses(from), uses(to));
             let given = given(&had, &gets);
             let may_start =

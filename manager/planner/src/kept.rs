@@ -8,11 +8,10 @@ use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::id::NodeId;
 use wsw_api::spec::{Mount, MountKind, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
+use wsw_api::volume::NAMED;
 use wsw_api::volume::data::{self, Data, Use};
 use wsw_api::volume::settings::{self, SCOPE};
 
-/// Label of a volume that a release has named.
-const NAMED: &str = "wsw.anonymous";
 /// Beginning of the constraint that keeps a service on one node.
 pub(crate) const PIN: &str = "node.id==";
 /// Beginning of a name that stands for the volumes of earlier tasks.

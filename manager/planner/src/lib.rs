@@ -34,6 +34,7 @@ mod fixture;
 mod garbage;
 pub mod gateway;
 mod handover;
+mod joins;
 mod kept;
 pub mod keyvalue;
 pub mod membership;

@@ -19,9 +19,10 @@ pub enum Client {
 }
 
 /// Routes for one container that a manager serves for the tasks of all nodes.
-pub const OF_TASKS: [&str; 21] = [
+pub const OF_TASKS: [&str; 22] = [
     "/containers/{}/json",
     "/containers/{}/logs",
+    "/containers/{}/start",
     "/containers/{}/stop",
     "/containers/{}/restart",
     "/containers/{}/kill",
@@ -41,6 +42,13 @@ pub const OF_TASKS: [&str; 21] = [
     "/exec/{}/start",
     "/exec/{}/resize",
     "/exec/{}/json",
+];
+
+/// Routes for one volume that a manager passes on to its home.
+pub const OF_VOLUMES: [&str; 3] = [
+    "/wsw/volumes/{}/import",
+    "/wsw/volumes/{}/export",
+    "/wsw/volumes/{}/home",
 ];
 
 /// What tools may read about the swarm. A worker asks a manager.
@@ -78,7 +86,7 @@ impl Client {
             Self::Peer(Purpose::Discovery, _) => reads_swarm,
             Self::Peer(Purpose::Task(_), _) => OF_TASKS.contains(&pattern),
             Self::Peer(Purpose::Usage, _) => pattern == USAGE,
-            Self::Peer(Purpose::Data, _) => pattern == DATA,
+            Self::Peer(Purpose::Data, _) => pattern == DATA || OF_VOLUMES.contains(&pattern),
         }
     }
 

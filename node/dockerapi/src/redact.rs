@@ -10,9 +10,11 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use wsw_api::Error;
 
-/// Objects, and their field that may have a password: options of log drivers and of volumes' drivers,
+/// Objects, and their field that may have a password: hooks, options of log drivers and of volumes' drivers,
 /// and the output of health checks.
-const HIDDEN: [(&str, &str); 4] = [
+const HIDDEN: [(&str, &str); 6] = [
+    ("Labels", wsw_api::hooks::POST_START),
+    ("Labels", wsw_api::hooks::PRE_STOP),
     ("LogDriver", "Options"),
     ("LogConfig", "Config"),
     ("DriverConfig", "Options"),

@@ -9,7 +9,8 @@ use crate::routes::{
     archive, attach, build, build_cache, buildkit, cluster_volumes, connect, connections,
     containers, control, create, diagnosis, disk_usage, events, exec, gateway, images, keyvalue,
     layers, logs, monitoring, networks, nodes, overview, payloads, picture, plugins, problems,
-    releases, remove, services, stats, swarm, system, tasks, top, transfers, usage, volumes, wait,
+    releases, remove, services, stats, swarm, system, tasks, top, transfers, usage,
+    volume_transfers, volumes, wait,
 };
 use futures_util::future::BoxFuture;
 use http::Method;
@@ -174,6 +175,9 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/volumes/{}/snapshots" => cluster_volumes::snapshots;
     POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
     POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
+    POST "/wsw/volumes/{}/import" => volume_transfers::import;
+    POST "/wsw/volumes/{}/export" => volume_transfers::export;
+    GET "/wsw/volumes/{}/home" => volumes::inspect;
     DELETE "/wsw/volumes/{}" => cluster_volumes::release;
     GET "/wsw/routes" => gateway::list;
     GET "/wsw/routes/ca" => gateway::authority;

@@ -12,7 +12,7 @@ use crate::drain;
 use crate::error::{Answer, ApiError};
 use crate::picture::feed::Feed;
 use crate::route_table::{Action, find};
-use crate::routes::{buildkit, containers};
+use crate::routes::{buildkit, containers, volume_transfers};
 use crate::stream_limit::StreamLimit;
 use crate::{forward, negotiate, redact, resolve};
 use axum::Router;
@@ -203,6 +203,10 @@ async fn place(
                 }
                 call.task = Some(task.id);
             }
+        }
+        Client::Operator if access::OF_VOLUMES.contains(&pattern) => {
+            let node = volume_transfers::other_node(call).await?;
+            return Ok(node.map(|node| (Some(node), Purpose::Data)));
         }
         Client::Operator | Client::Peer(..) => {}
     }

@@ -2,8 +2,10 @@
 //!
 //! Owns: the trait. Never: Docker's names and formats.
 
+use crate::buildkit::RawStream;
 use async_trait::async_trait;
 use wsw_api::payload::PayloadData;
+use wsw_api::volume::transfer::Transfer;
 pub use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 use wsw_api::volume::{OwnCopy, Snapshot};
 use wsw_api::{Error, NodeId, Result, TaskId};
@@ -33,6 +35,8 @@ pub trait VolumeStore: Send + Sync + 'static {
     async fn remove_own_copy(&self, _name: &str) -> Result<bool> {
         Ok(false)
     }
+    /// Imports or exports a volume. The client learns the outcome from the stream.
+    async fn volume_transfer(&self, _transfer: Transfer, _client: RawStream) {}
     /// Lists the snapshots of a repository as a node of the swarm sees it, the oldest first.
     async fn volume_snapshots(
         &self,

@@ -98,7 +98,7 @@ impl ContainerStore for DaemonBackend {
     }
 
     async fn container_start(&self, id: TaskId) -> Result<bool> {
-        self.node.standalones.start(id).await
+        self.node.container(id)?.start().await
     }
 
     async fn container_stop(

@@ -2,10 +2,13 @@
 
 use super::DaemonBackend;
 use async_trait::async_trait;
+use tokio::sync::oneshot;
+use tokio_util::io::SyncIoBridge;
 use wsw_api::payload::PayloadData;
+use wsw_api::volume::transfer::Transfer;
 use wsw_api::volume::{OwnCopy, Snapshot};
 use wsw_api::{Error, NodeId, Result, TaskId};
-use wsw_dockerapi::backend::ExecStore;
+use wsw_dockerapi::backend::{ExecStore, RawStream};
 use wsw_dockerapi::volume_store::{NewVolume, Volume, VolumeStore};
 use wsw_runtime::volumes;
 
@@ -42,6 +45,27 @@ impl VolumeStore for DaemonBackend {
 
     async fn remove_own_copy(&self, name: &str) -> Result<bool> {
         Ok(self.node.runtime.volumes().remove_own_copy(name).await?)
+    }
+
+    async fn volume_transfer(&self, transfer: Transfer, client: RawStream) {
+        // Before that, volumes of running containers and tasks seem to be unused.
+        self.execs_adopted().await;
+        let (input, output) = tokio::io::split(client);
+        let (mut input, mut output) = (SyncIoBridge::new(input), SyncIoBridge::new(output));
+        let (volumes, (done, ended)) = (self.node.runtime.volumes().clone(), oneshot::channel());
+        // A thread of its own, which the daemon's exit does not wait for.
+        let thread = std::thread::Builder::new().name("wsw-transfer".into());
+        let started = thread.spawn(move || {
+            let served = volumes.transfer(&transfer, &mut input, &mut output);
+            // Closing a connection with unread bytes could discard the last reply.
+            let closed = served
+                .and_then(|()| output.shutdown())
+                .and_then(|()| std::io::copy(&mut input, &mut std::io::sink()));
+            let _ = done.send(closed);
+        });
+        if let (Err(error), _) | (_, Ok(Err(error))) = (started, ended.await) {
+            tracing::debug!(%error, "an import or export was cut off");
+        }
     }
 
     async fn volume_snapshots(

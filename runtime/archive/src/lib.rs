@@ -8,6 +8,7 @@
 //! path        names as Go and Docker split them    accounts    `/etc/passwd` and `/etc/group`
 //! atomic      replacing a file in one step         files       the runtime's own files
 //! local       `docker cp` at the client            portable    the same without Linux
+//! mirror/     keeps a directory equal to one that changes, for moves, backups, imports and exports
 //! linux/      root   confines paths to a tree      open        `openat2`, repeated
 //!             node   reads a file of it            child       creates and removes one
 //!             pack   a path → tar                  metadata    its owner, mode and time
@@ -37,6 +38,7 @@ pub mod ignore;
 #[cfg(target_os = "linux")]
 mod linux;
 pub mod local;
+pub mod mirror;
 pub mod path;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;

@@ -65,7 +65,7 @@ fn word(name: &str) -> String {
 }
 
 /// Returns a line of `hosts`, without empty and repeated names.
-pub(crate) fn hosts_line(address: IpAddr, names: &[&str]) -> String {
+pub fn hosts_line(address: IpAddr, names: &[&str]) -> String {
     let mut words = Vec::new();
     for name in names.iter().copied().map(word) {
         if !name.is_empty() && !words.contains(&name) {

@@ -218,7 +218,7 @@ impl Mounts {
         user: User,
     ) -> Result<ResolvedMount> {
         let options = mount.volume.clone().unwrap_or_default();
-        let driver = options.driver.unwrap_or_default();
+        let driver = options.driver.clone().unwrap_or_default();
         if self.shim.is_none()
             && driver
                 .options
@@ -230,7 +230,7 @@ impl Mounts {
         let new = NewVolume {
             name: mount.source.clone(),
             driver: driver.name,
-            labels: options.labels,
+            labels: options.labels.clone(),
             options: driver.options,
         };
         let (volume, kind) =
@@ -264,6 +264,7 @@ impl Mounts {
             Volumes::set_initial_owner(data, user.uid, user.gid)
                 .map_err(|e| Error::io(format_args!("chown volume {name}"), &e))?;
         }
+        source::create_subpath(directory, &options);
         let source = source::volume(name, directory, &options.subpath)?;
         if !source.is_directory() && !source.is_file() {
             let why = format!(

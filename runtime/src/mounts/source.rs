@@ -9,6 +9,9 @@ use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::spec::VolumeOptions;
+use wsw_api::volume::transfer::PROJECT_PATH;
+use wsw_archive::Root;
 use wsw_shim_common::users::User;
 
 /// Source that was found.
@@ -97,6 +100,21 @@ pub(crate) fn exists(path: &Path, create: bool) -> Result<()> {
             "bind",
             format_args!("bind source {}: {error}", path.display()),
         )),
+    }
+}
+
+/// Creates a missing subpath in a volume that stands for a path of a project, as Compose creates the source
+/// of a bind mount. [`volume`] reports whatever prevents that.
+pub(crate) fn create_subpath(data: &Path, options: &VolumeOptions) {
+    let is_wanted = options.labels.contains_key(PROJECT_PATH) && !options.subpath.is_empty();
+    let Some(Ok(root)) = is_wanted.then(|| Root::open(data)) else {
+        return;
+    };
+    let path = options.subpath.as_bytes();
+    for end in (0..=path.len()).filter(|at| path.get(*at).is_none_or(|byte| *byte == b'/')) {
+        if let Ok(Some(new)) = root.create_directory(path.split_at(end).0, 0o755) {
+            let _ = rustix::fs::fchmod(new, rustix::fs::Mode::from_raw_mode(0o755));
+        }
     }
 }
 

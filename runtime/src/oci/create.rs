@@ -270,8 +270,7 @@ fn write_spec(
     layers: &ImageLayers,
     parts: Parts<'_>,
 ) -> Result<Spec> {
-    let mode = request.standalone.as_ref().map(|one| &one.settings.network);
-    let shares_network = matches!(mode, Some(NetworkMode::Container(_)));
+    let shares_network = matches!(request.network_mode(), Some(NetworkMode::Container(_)));
     // Containers with one network have one host name, too.
     let renamed = shares_network.then(|| joined::rename(request, parts.bundle));
     let renamed = renamed.transpose()?;
@@ -437,10 +436,8 @@ fn record(oci: &Containers, request: &TaskRequest, image: &Image) -> Result<Reco
             &image.shell,
         ),
         router_address: None,
-        stdin_once: request
-            .standalone
-            .as_ref()
-            .is_some_and(|one| one.settings.stdin_once),
+        stdin_once: (request.standalone.as_ref())
+            .map_or(container.is_one_off(), |one| one.settings.stdin_once),
         api_sockets: Vec::new(),
         cgroup_parent: request
             .host()

@@ -1,4 +1,4 @@
-//! Parts of the node or of a running container that a standalone container uses: namespaces,
+//! Parts of the node or of a running container that another container uses: namespaces,
 //! `/dev/shm`, the files of a shared network.
 //!
 //! ```text
@@ -88,8 +88,7 @@ pub(super) fn network(
     request: &TaskRequest,
     bundle: &Path,
 ) -> Result<Option<PathBuf>> {
-    let mode = request.standalone.as_ref().map(|one| &one.settings.network);
-    let Some(NetworkMode::Container(id)) = mode else {
+    let Some(NetworkMode::Container(id)) = request.network_mode() else {
         return Ok(None);
     };
     let (task, namespace) = join(oci, id, ("network", "net"), bundle)?;

@@ -8,6 +8,7 @@ use wsw_api::host_labels::{self, SECRET_ENV};
 use wsw_api::image::Image;
 use wsw_api::payload::PayloadData;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::standalone::{Namespace, NetworkMode};
 
 impl Runtime {
     /// Adds the options to a request, and gets the images that it mounts.
@@ -46,6 +47,20 @@ impl Runtime {
         let mut host = self.defaults.service_options();
         let container = &mut Arc::make_mut(&mut request.spec).container;
         host_labels::apply(&labels, &mut host, &mut container.confinement).map_err(invalid)?;
+        let namespaces = [&mut host.pid, &mut host.ipc, &mut host.uts].into_iter();
+        let mut services: Vec<_> = namespaces
+            .filter_map(|it| match it {
+                Namespace::Container(service) => Some(service),
+                _ => None,
+            })
+            .collect();
+        if let Some(NetworkMode::Container(service)) = &mut host.network {
+            services.push(service);
+        }
+        for service in services {
+            let missing = || Error::Invalid(format!("no task of service {service} runs here"));
+            *service = request.joined.get(service).ok_or_else(missing)?.to_string();
+        }
         for mount in &mut host.image_mounts {
             let found = task_image::by_name(&self.images, &mount.image, request.auth.clone());
             mount.digest = found.await?.digest;

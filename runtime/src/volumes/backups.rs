@@ -7,7 +7,6 @@
 //! Invariant: a snapshot has the files of one moment, as after `kill -9`, or it fails.
 
 use super::disk::{self, Incomplete};
-use super::mirror::Pass;
 use super::pause::{Hold, Pause};
 use super::restic::Restic;
 use super::shadow::Shadow;
@@ -20,6 +19,7 @@ use wsw_api::TaskId;
 use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
 use wsw_api::volume::{Backup, BackupProgress, CopyState, Repository, Snapshot, VolumeClaim, cut};
+use wsw_archive::mirror::Pass;
 
 /// Interval of checks that a backup or restore is still wanted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);

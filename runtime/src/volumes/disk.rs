@@ -248,11 +248,43 @@ pub(super) struct Aside {
 
 /// Renames a volume that is not the current copy.
 pub(super) fn set_aside(directory: &Path, name: &str) -> io::Result<()> {
-    let mut old = unique(directory, OLD).into_os_string();
-    old.push(format!("-{name:.MAX_OLD_NAME$}"));
+    let old = aside_path(directory, name);
     fs::rename(directory.join(name), &old)?;
     tracing::info!(volume = name, path = %old.display(), "keeping the old copy of a volume");
     files::sync_directory(directory)
+}
+
+fn aside_path(directory: &Path, name: &str) -> PathBuf {
+    let mut old = unique(directory, OLD).into_os_string();
+    old.push(format!("-{name:.MAX_OLD_NAME$}"));
+    old.into()
+}
+
+/// Gives a volume the files of a copy in one step. Its own files are set aside without a stamp, so that
+/// only a user deletes them; their name is returned.
+pub(super) fn exchange(
+    directory: &Path,
+    name: &str,
+    copy: &Incomplete,
+    meta: &Meta,
+) -> io::Result<Option<String>> {
+    let (volume, mut other) = (directory.join(name), copy.0.clone());
+    let aside = has_files(&volume.join(DATA)).then(|| aside_path(directory, name));
+    // First, because the next start deletes what is in the directory of an incomplete copy.
+    if let Some(aside) = &aside {
+        let old = serde_json::to_vec(&Meta {
+            copy: None,
+            ..meta.clone()
+        })?;
+        files::write_synced(&other.join(META), &old, 0o600)?;
+        fs::rename(&other, aside)?;
+        files::sync_directory(directory)?;
+        other.clone_from(aside);
+    }
+    let (here, flags) = (rustix::fs::CWD, rustix::fs::RenameFlags::EXCHANGE);
+    rustix::fs::renameat_with(here, other.join(DATA), here, volume.join(DATA), flags)?;
+    files::sync_directory(&volume)?;
+    Ok(aside.and_then(|path| Some(path.file_name()?.to_str()?.to_owned())))
 }
 
 /// Makes a copy that is set aside the volume of this name again.

@@ -7,7 +7,7 @@
 //! Owns: the list of volumes, and their removal.
 //! Invariants: a directory with a `volume.json` is a complete volume (it is created under another name
 //! and renamed; a removal renames it first); a volume that a task uses is never removed; files in
-//! `_data` are changed only by the removal.
+//! `_data` are changed only by the removal, and replaced only as a whole.
 //! Never: mounts a volume into a task (`mounts`).
 
 mod backups;
@@ -15,7 +15,6 @@ mod claims;
 mod create;
 mod disk;
 mod external;
-mod mirror;
 mod moves;
 mod options;
 mod own_copies;
@@ -26,6 +25,7 @@ mod restic;
 mod restore;
 mod shadow;
 mod strays;
+mod transfer;
 mod usage;
 mod users;
 mod watch;

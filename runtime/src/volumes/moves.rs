@@ -12,7 +12,6 @@
 
 use super::backups::BackupJob;
 use super::disk::{self, Incomplete, Meta};
-use super::mirror::{Pass, Receiver, Sender, read_message, write_message};
 use super::{Change, State, Volumes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -25,6 +24,7 @@ use wsw_api::volume::{
     CopyId, CopyState, MovePhase, MoveProgress, Repository, VolumeClaim, WantedImage,
 };
 use wsw_api::{NodeId, TaskId, Time};
+use wsw_archive::mirror::{Pass, Receiver, Sender, read_message, write_message};
 
 /// Wait of the target for its own claim of a move that is offered to it.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,9 +33,9 @@ const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between passes while other volumes of the move are not copied yet.
 const PASS_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval of reports about the progress, and of checks that the move is still wanted.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Buffer for the stream.
-const BUFFER: usize = 256 << 10;
+pub(super) const BUFFER: usize = 256 << 10;
 
 /// A move that this node is to send, or a restore onto it.
 #[derive(Debug, Clone)]

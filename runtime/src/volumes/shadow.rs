@@ -4,11 +4,11 @@
 
 use super::Volumes;
 use super::disk::{self, Incomplete};
-use super::mirror::{Pass, Receiver, Sender};
 use std::io::{self, BufReader, BufWriter, PipeWriter};
 use std::path::Path;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
+use wsw_archive::mirror::{Pass, Receiver, Sender};
 
 /// See the module's documentation. All calls are blocking.
 pub(super) struct Shadow {

@@ -104,6 +104,7 @@ mod tests {
             payloads: Vec::new(),
             secret_env: Vec::new(),
             labelled: None,
+            joined: Default::default(),
             networks: Vec::new(),
             standalone: None,
         }

@@ -112,6 +112,7 @@ fn request(task: TaskId, container: ContainerSpec) -> TaskRequest {
         payloads: Vec::new(),
         secret_env: Vec::new(),
         labelled: None,
+        joined: Default::default(),
         networks: Vec::new(),
         standalone: None,
     }

@@ -72,6 +72,7 @@ pub fn parts(old: &Images, new: &Images) -> Vec<Arc<Part>> {
             Step::Waiting
         },
         before: None,
+        is_replaced: false,
     };
     named.map(part).map(Arc::new).collect()
 }

@@ -4,6 +4,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::OwnedMutexGuard;
+use tokio_util::sync::CancellationToken;
 use wsw_api::{Error, Result, TaskId};
 use wsw_runtime::Controller;
 
@@ -12,6 +13,8 @@ struct ControllerEntry {
     controller: Arc<dyn Controller>,
     /// Held while a signal is sent and reported.
     signalling: Arc<tokio::sync::Mutex<()>>,
+    /// Cancelled by the client that starts a one-off task.
+    start_signal: std::sync::OnceLock<CancellationToken>,
 }
 
 /// Controllers of the tasks that have a driver.
@@ -36,6 +39,7 @@ impl Controllers {
             ControllerEntry {
                 controller,
                 signalling: Arc::default(),
+                start_signal: Default::default(),
             },
         );
     }
@@ -51,6 +55,13 @@ impl Controllers {
             .get(&task)
             .map(|driven| Arc::clone(&driven.controller))
             .ok_or_else(|| Error::conflict(format!("task {task} is not running")))
+    }
+
+    /// Returns the token whose cancellation lets a one-off task start.
+    pub fn start_signal(&self, task: TaskId) -> Option<CancellationToken> {
+        let all = self.lock();
+        let signal = all.get(&task)?.start_signal.get_or_init(Default::default);
+        Some(signal.clone())
     }
 
     /// Waits until no signal to the task is in progress; none starts while the guard is held.

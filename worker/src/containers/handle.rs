@@ -160,6 +160,17 @@ impl Container {
         }
     }
 
+    /// Starts a standalone container or a one-off task. Returns false if it runs already.
+    pub async fn start(&self) -> Result<bool> {
+        self.ready().await?;
+        match &self.supervisor {
+            Supervisor::Worker(worker) => controllers::start(&worker.board, self.id)
+                .await
+                .map(|()| true),
+            Supervisor::Standalones(all) => all.start(self.id).await,
+        }
+    }
+
     /// Sends a signal. If a task exits, its service treats that as an exit of its own.
     pub async fn signal(&self, signal: u32) -> Result<()> {
         self.ready().await?;
@@ -191,7 +202,8 @@ impl Container {
         self.ready().await?;
         match &self.supervisor {
             Supervisor::Worker(worker) => {
-                controllers::attach(&worker.readers, self.id, input, false).await
+                let awaits_client = worker.task(self.id).is_some_and(|it| it.awaits_client());
+                controllers::attach(&worker.readers, self.id, input, awaits_client).await
             }
             Supervisor::Standalones(all) => all.attach(self.id, input).await,
         }

@@ -17,6 +17,7 @@ use wsw_runtime::{Error, Exit};
 
 /// Signal sent after the grace period.
 const SIGKILL: u32 = 9;
+const FOLLOWED: &str = "stopped with the task that it has joined";
 
 impl Run {
     pub(super) async fn stop(&mut self, how: Stop, limit: Duration) -> Event {
@@ -33,6 +34,9 @@ impl Run {
             return Event::Recheck;
         }
         let limit = limit.saturating_sub(begun.elapsed());
+        if drains && !self.before_stop().await {
+            return Event::Recheck;
+        }
         let was_paused = self.driver.board.controllers.is_paused(self.driver.task);
         let permit = self.driver.limits.stops.acquire().await;
         let result = if how == Stop::Requested {
@@ -94,6 +98,9 @@ impl Run {
         self.driver.access.iter().for_each(Access::mark_stopping);
         self.facts.state = state;
         let at = clock::now();
+        let has_followed =
+            state == TaskState::Shutdown && self.driver.target.borrow().has_lost_partner;
+        let message = if has_followed { FOLLOWED } else { message };
         let mut status = TaskStatus::new(state, at, message);
         if let Some(exit) = &self.exit {
             status.exit_code = Some(exit.code);
@@ -115,8 +122,7 @@ impl Run {
     }
 
     pub(super) async fn clean_up(&mut self) {
-        self.waiting = None;
-        self.health_checker = None;
+        (self.waiting, self.health_checker, self.hooks) = (None, None, None);
         if let Some(preparing) = self.preparing.take() {
             // The result does not matter: everything is removed below.
             let _ = preparing.await;

@@ -65,11 +65,17 @@ impl Run {
             target,
             controller,
             access,
+            template,
             ..
         } = &mut self.driver;
         let (task, state) = (*task, self.facts.state);
         let report = |why| board.post(task, waits(state, why));
         let admitted = async {
+            if template.spec.container.is_one_off() {
+                report("waiting for a client to start it".to_owned());
+                let signal = board.controllers.start_signal(task).unwrap_or_default();
+                signal.cancelled().await;
+            }
             loop {
                 if let Some(access) = &*access {
                     access.wait(report).await;
@@ -94,7 +100,7 @@ impl Run {
         });
         if result.is_ok() {
             self.facts.started = true;
-            self.start_health_check();
+            self.after_start();
         }
         self.outcome(result.map(|()| Event::Started))
     }

@@ -237,6 +237,7 @@ impl Shared {
             payloads: Vec::new(),
             secret_env: Vec::new(),
             labelled: None,
+            joined: Default::default(),
             networks: Vec::new(),
             standalone: Some(Arc::clone(record)),
         }

@@ -14,9 +14,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
+use wsw_api::hooks::POST_START;
 use wsw_api::payload::PayloadRef;
 use wsw_api::session::AssignedTask;
-use wsw_api::{TaskId, TaskState, TaskStatus, Template};
+use wsw_api::{TaskId, TaskState, TaskStatus, Template, Time};
 use wsw_runtime::{AdoptedState, AdoptedTask, Controller, TaskRequest};
 
 impl Tasks {
@@ -84,6 +85,7 @@ impl Tasks {
             tracing::info!(%task, "removing a task that has exited or is not assigned to this node");
             self.reap(task, adopted.controller, exited.contains(&task));
         }
+        self.follow_joined();
         self.start_write();
     }
 
@@ -137,19 +139,23 @@ impl Tasks {
                 .collect(),
             secret_env: Vec::new(),
             labelled: None,
+            joined: Default::default(),
             networks: self.context.networks.attachments(&task.addresses),
             standalone: None,
         }
     }
 
     fn resume(&mut self, entry: &TaskEntry, known: &TaskStatus, adopted: AdoptedTask) {
+        let template = self.set.template(&entry.task);
+        let has_hooks =
+            template.is_some_and(|it| it.spec.container.labels.contains_key(POST_START));
         let state = match adopted.state {
             // Preparing again has the same result; afterwards the task waits or starts according to
             // its desired state.
             AdoptedState::Created => TaskState::Preparing,
             AdoptedState::Running(started)
                 if known.state < TaskState::Running
-                    && adopted.controller.health_check().is_some() =>
+                    && (has_hooks || adopted.controller.health_check().is_some()) =>
             {
                 self.board.started(adopted.task, started.at);
                 TaskState::Starting
@@ -242,6 +248,16 @@ impl Tasks {
             self.wait(task.id, missing);
             return;
         }
+        let joined = match self.find_joined(task, &template, Time(u64::MAX)) {
+            Err(missing) if controller.is_none() && desired.wants_run() => {
+                return self.wait(task.id, missing);
+            }
+            found => found.unwrap_or_default(),
+        };
+        if template.spec.container.joins().next().is_some() {
+            let known = controller.is_none().then(|| joined.clone());
+            self.joiners.insert(task.id, known);
+        }
         let grace = Duration::from_nanos(template.spec.container.stop_grace());
         let started = controller.is_some() && state >= TaskState::Starting;
         let (sender, target) = watch::channel(Target {
@@ -249,8 +265,12 @@ impl Tasks {
             kill: false,
             is_kept: false,
             may_release: removed,
+            has_lost_partner: false,
         });
-        let request = self.request(task, &template);
+        let request = TaskRequest {
+            joined,
+            ..self.request(task, &template)
+        };
         let access = self.writers.add(&request, &target);
         let controller = controller.unwrap_or_else(|| self.executor.controller(request));
         self.targets.insert(task.id, sender);
@@ -263,6 +283,7 @@ impl Tasks {
                 state,
                 started,
                 grace,
+                template,
                 target,
                 board,
                 limits,

@@ -49,6 +49,8 @@ pub fn ports(labels: &Labels) -> impl Iterator<Item = u16> {
 #[derive(Default)]
 struct Definitions<'a> {
     stack: Option<&'a str>,
+    /// The service's only port, which is the default.
+    port: Option<u16>,
     routers: Named<'a>,
     balancers: Named<'a>,
     middlewares: Named<'a>,
@@ -56,9 +58,10 @@ struct Definitions<'a> {
 }
 
 impl<'a> Definitions<'a> {
-    fn read(labels: &'a Labels, settings: &Traefik) -> Self {
+    fn read(labels: &'a Labels, port: Option<u16>, settings: &Traefik) -> Self {
         let mut all = Self {
             stack: labels.get(STACK).map(String::as_str),
+            port,
             ..Self::default()
         };
         match labels.get("traefik.enable") {
@@ -101,13 +104,15 @@ pub struct Translator<'a> {
 }
 
 impl<'a> Translator<'a> {
+    /// Each service comes with its port, if it has exactly one.
     pub fn new(
         settings: &'a Traefik,
-        services: impl Iterator<Item = (ServiceId, &'a Labels)>,
+        services: impl Iterator<Item = (ServiceId, &'a Labels, Option<u16>)>,
         find_service: FindService<'a>,
     ) -> Self {
-        let labelled = services.filter(|(_, labels)| settings.reads_labels && has_labels(labels));
-        let read = |(id, labels)| (id, Definitions::read(labels, settings));
+        let labelled =
+            services.filter(|(_, labels, _)| settings.reads_labels && has_labels(labels));
+        let read = |(id, labels, port)| (id, Definitions::read(labels, port, settings));
         Self {
             settings,
             services: labelled.map(read).collect(),
@@ -251,21 +256,30 @@ impl<'a> Translator<'a> {
     fn target(&self, user: ServiceId, name: Option<&str>) -> Result<Target> {
         let own = self.services.get(&user).into_iter();
         let own: Vec<&str> = own.flat_map(|it| it.balancers.keys().copied()).collect();
+        let port = |service: ServiceId| self.services.get(&service)?.port;
         let name = match (name, &own[..]) {
             (Some(name), _) | (None, &[name]) => name,
+            (None, []) if port(user).is_some() => {
+                return balancer((user, port(user)), "", Options::default());
+            }
             (None, []) => return Err("the label with loadbalancer.server.port is missing".into()),
             (None, _) => return Err("the option service is missing".into()),
         };
         let found = self.find(user, name, |all| &all.balancers);
-        let target = found.and_then(|(service, options)| balancer(service, name, options));
+        let target =
+            found.and_then(|(service, options)| balancer((service, port(service)), name, options));
         target.map_err(|why| format!("service {name}: {why}"))
     }
 }
 
-fn balancer(service: ServiceId, name: &str, mut all: Options<'_>) -> Result<Target> {
+fn balancer(
+    (service, only_port): (ServiceId, Option<u16>),
+    name: &str,
+    mut all: Options<'_>,
+) -> Result<Target> {
     let mut options = all.below("loadbalancer");
     all.finish()?;
-    let port = options.parse("server.port")?;
+    let port = options.parse("server.port")?.or(only_port);
     let is_h2c = match options.take("server.scheme").unwrap_or("http") {
         "http" => false,
         "h2c" => true,

@@ -26,7 +26,8 @@ fn translate(services: &[&str]) -> (Vec<Route>, Vec<String>) {
         ..Settings::default().traefik
     };
     let find = |_: Option<&str>, host: &str| (host == "login").then(ServiceId::default);
-    let translator = Translator::new(&settings, ids.zip(&labels), &find);
+    let services = ids.zip(&labels).map(|(id, labels)| (id, labels, None));
+    let translator = Translator::new(&settings, services, &find);
     translator.routes(ServiceId::default(), &Tls::Auto)
 }
 

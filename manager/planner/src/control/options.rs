@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use wsw_api::error::Result;
 use wsw_api::feature::Feature;
+use wsw_api::gateway::labels::has_routes;
+use wsw_api::host_labels::NETWORK_MODE;
 use wsw_api::network::Network;
 use wsw_api::object::Service;
 use wsw_api::service_labels::{self, PLACEMENT, VIP};
@@ -23,6 +25,11 @@ pub(super) fn check(
     if !spec.task.resources.swap.is_default() {
         view.require(Feature::Swap)?;
     }
+    if spec.task.container.has_compose_options() && old.is_none_or(|old| old.spec.task != spec.task)
+    {
+        view.require(Feature::Compose)?;
+    }
+    check_joins(view, spec)?;
     if !spec.has_service_options() || old.is_some_and(|old| has_same_options(&old.spec, spec)) {
         return Ok(None);
     }
@@ -37,6 +44,35 @@ pub(super) fn check(
             "label {PLACEMENT}: without a reservation of CPUs or memory, all tasks run on one node"
         )
     }))
+}
+
+/// Refuses a service that joins itself, directly or through others, and one that would have two networks.
+pub(super) fn check_joins(view: &Store, spec: &ServiceSpec) -> Result<()> {
+    let (task, name) = (&spec.task, spec.annotations.name.as_str());
+    let has_own = task.host_network
+        || !task.networks.is_empty()
+        || !spec.endpoint.ports.is_empty()
+        || has_routes(&spec.annotations.labels);
+    if has_own && task.container.labels.contains_key(NETWORK_MODE) {
+        return Err(invalid(format!(
+            "label {NETWORK_MODE}: such a service has no networks, ports or routes of its own; give them to the service that it joins"
+        )));
+    }
+    let mut paths: Vec<Vec<&str>> = task.container.joins().map(|it| vec![name, it]).collect();
+    let mut seen = BTreeSet::new();
+    while let Some(path) = paths.pop() {
+        let last = path.last().copied().unwrap_or_default();
+        if last == name {
+            let path = path.join(" -> ");
+            return Err(invalid(format!("services cannot join each other: {path}")));
+        }
+        let service = view.service_by_name(last).filter(|it| seen.insert(it.id));
+        let further = service
+            .into_iter()
+            .flat_map(|it| it.spec.task.container.joins());
+        paths.extend(further.map(|next| [&path[..], &[next]].concat()));
+    }
+    Ok(())
 }
 
 fn has_same_options(old: &ServiceSpec, new: &ServiceSpec) -> bool {

@@ -172,6 +172,7 @@ pub(super) fn update(
             ));
         };
         super::automation::check_cycle(view, &previous)?;
+        options::check_joins(view, &previous)?;
         warnings = gateway::check_service(view, Some(old), &previous)?;
         service.spec = kept::for_rollback(&previous, &old.spec);
         service.previous_spec = target;

@@ -18,6 +18,7 @@ use wsw_api::object::{Node, NodeState, Service};
 use wsw_api::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 use wsw_api::overlay::{NetworkRow, ServiceRow, TaskRow};
 use wsw_api::placeholders::{Fields, check_hostname};
+use wsw_api::service_labels::is_compose;
 use wsw_api::session::PeerNode;
 use wsw_api::standalone::service_of;
 use wsw_api::task::{Task, TaskState};
@@ -79,6 +80,8 @@ pub(super) struct NetworkTables {
     tables: BTreeMap<NetworkId, NetworkTable>,
     /// Networks in which each service has a row.
     services: BTreeMap<ServiceId, BTreeSet<NetworkId>>,
+    /// Services whose starting tasks serve.
+    early: BTreeSet<ServiceId>,
     /// Networks with changes since the last notification.
     changed: BTreeSet<NetworkId>,
 }
@@ -91,6 +94,7 @@ impl NetworkTables {
         }
         for service in view.all_services() {
             self.service(view, &service.id);
+            self.starting(view, &service.id);
         }
         for task in view.tasks() {
             self.all_of_task(view, &task.id);
@@ -134,6 +138,18 @@ impl NetworkTables {
         if !networks.is_empty() {
             self.services.insert(*id, networks);
         }
+    }
+
+    /// Updates the rows of a service's starting tasks, which depend on its other tasks.
+    pub(super) fn starting(&mut self, view: &Store, id: &ServiceId) {
+        let is_early = serves_early(view, id);
+        if self.early.remove(id) || is_early {
+            let tasks = view.tasks_of_service(id);
+            for task in tasks.filter(|task| task.status.state == TaskState::Starting) {
+                self.all_of_task(view, &task.id);
+            }
+        }
+        self.early.extend(is_early.then_some(*id));
     }
 
     /// Updates the row of a task in one network, or the rows of a standalone container.
@@ -277,6 +293,16 @@ fn can_sleep(view: &Store, service: &Service) -> bool {
     rule.is_some_and(|rule| rule.min == 0)
 }
 
+/// True while the tasks of a service are reached before they are healthy, as under Compose: none is healthy,
+/// and two services may check each other.
+fn serves_early(view: &Store, id: &ServiceId) -> bool {
+    view.service(id).is_some_and(|service| {
+        is_compose(&service.spec.annotations.labels)
+            && view.running_tasks(id) == 0
+            && !can_sleep(view, service)
+    })
+}
+
 fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
     let task = view.task(id)?;
     if !task.is_placed() || !task.status.state.is_live() {
@@ -293,7 +319,8 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
         address: own.address,
         name: task.name(view.service(&task.service)?.name()),
         hostname: hostname(view, task, node).unwrap_or_default(),
-        serving: task.status.state == TaskState::Running
+        serving: (task.status.state == TaskState::Running
+ || (task.status.state == TaskState::Starting && serves_early(view, &task.service)))
             && task.desired.wants_run()
             // It may stay wanted there: offline, or with its volume.
             && node.status.state != NodeState::Down,

@@ -128,6 +128,12 @@ impl Sessions {
         for service in &touched.services {
             networks.service(view, service);
         }
+        for service in (touched.services.iter())
+            .chain(&touched.starts)
+            .chain(&touched.endpoints)
+        {
+            networks.starting(view, service);
+        }
         for node in &touched.nodes {
             networks.node(view, node);
         }

@@ -94,7 +94,7 @@ impl Routing {
         let find_service = |stack: Option<&str>, host: &str| service(view, stack, host);
         let labels = specs
             .iter()
-            .map(|(id, spec)| (*id, &spec.annotations.labels));
+            .map(|(id, spec)| (*id, &spec.annotations.labels, only_port(spec)));
         let translator = Translator::new(&routing.settings.traefik, labels, &find_service);
         let mut claims = BTreeMap::new();
         for (id, spec) in &specs {
@@ -183,16 +183,20 @@ impl Routing {
     }
 }
 
+/// Returns the target of a service's published TCP ports, if they have one.
+fn only_port(spec: &ServiceSpec) -> Option<u16> {
+    let published = spec.endpoint.ports.iter();
+    let published = published.filter(|port| port.protocol == Protocol::Tcp);
+    let mut targets: BTreeSet<u16> = published.map(|port| port.target).collect();
+    targets.pop_first().filter(|_| targets.is_empty())
+}
+
 impl ServiceRoutes {
     fn read(view: &Store, id: ServiceId, spec: &ServiceSpec, translator: &Translator<'_>) -> Self {
-        let published = spec.endpoint.ports.iter();
-        let published = published.filter(|port| port.protocol == Protocol::Tcp);
-        let mut targets: BTreeSet<u16> = published.map(|port| port.target).collect();
-        let only = targets.pop_first().filter(|_| targets.is_empty());
         let owner = Owner {
             service: id,
             labels: &spec.annotations.labels,
-            port: only.unwrap_or(DEFAULT_PORT),
+            port: only_port(spec).unwrap_or(DEFAULT_PORT),
             secret: &|name| secret(view, spec, name),
         };
         let mut own = Self::default();

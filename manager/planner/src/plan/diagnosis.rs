@@ -157,7 +157,9 @@ fn shortfall(view: &Store, service: &Service) -> Option<Finding> {
         ServiceMode::Replicated { .. } => running >= view.replicas(service),
         ServiceMode::Global => {
             let active = view.placed(id).map(|(_, tasks)| u64::from(tasks.active));
-            running > 0 && running == active.sum() && view.waiting_tasks(*id).next().is_none()
+            running > 0
+                && running == active.sum::<u64>()
+                && view.waiting_tasks(*id).next().is_none()
         }
         ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => false,
     };

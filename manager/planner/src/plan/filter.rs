@@ -128,7 +128,8 @@ pub(super) struct Pipeline<'t> {
     host_network: bool,
     propagates: bool,
     has_node_networks: bool,
-    has_options: bool,
+    /// What a node has to know for the labels and the log driver.
+    options: Option<Feature>,
 }
 
 impl<'t> Pipeline<'t> {
@@ -154,7 +155,10 @@ impl<'t> Pipeline<'t> {
             host_network: template.spec.host_network,
             propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
-            has_options: template.spec.has_service_options(),
+            options: match template.spec.container.has_compose_options() {
+                true => Some(Feature::Compose),
+                false => (template.spec.has_service_options()).then_some(Feature::ServiceOptions),
+            },
         }
     }
 
@@ -273,7 +277,7 @@ impl<'t> Pipeline<'t> {
             Filter::HostNetwork => !self.host_network || knows(Feature::Networks),
             Filter::Propagation => !self.propagates || knows(Feature::BindPropagation),
             Filter::NodeNetworks => !self.has_node_networks || knows(Feature::NodeNetworks),
-            Filter::Options => !self.has_options || knows(Feature::ServiceOptions),
+            Filter::Options => self.options.is_none_or(knows),
         }
     }
 }

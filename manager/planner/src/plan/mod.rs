@@ -26,6 +26,7 @@ mod job;
 pub(crate) mod moves;
 mod networks;
 mod nodes;
+mod one_off;
 mod overlap;
 mod rebalance;
 mod removal;
@@ -38,6 +39,7 @@ mod spread;
 mod stale;
 pub(crate) mod standing;
 pub(crate) mod swarm_backups;
+mod together;
 mod update;
 mod work;
 
@@ -79,6 +81,8 @@ mod restart_tests;
 mod stray_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod together_tests;
 #[cfg(test)]
 mod update_change_tests;
 #[cfg(test)]
@@ -162,7 +166,7 @@ pub struct Plan {
     pub wakes: BTreeMap<ServiceId, Option<Time>>,
     /// Services of which only some slots were checked: an earlier wake-up time remains valid.
     pub partial: BTreeSet<ServiceId>,
-    /// Services whose tasks wait for another service, and that one; none if it does not exist.
+    /// Services whose tasks wait for another service or join it, and that one; none if it does not exist.
     pub held: BTreeMap<ServiceId, Option<ServiceId>>,
     /// What is left of each update in progress, of the services that were checked.
     pub backlogs: BTreeMap<ServiceId, Backlog>,
@@ -248,7 +252,7 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
         .collect();
     let held = works
         .iter()
-        .filter_map(|work| Some((work.service.id, work.hold.as_ref()?.on)))
+        .filter_map(|work| Some((work.service.id, work.awaited()?)))
         .collect();
     let backlogs = works
         .iter_mut()
@@ -294,6 +298,13 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if !dirty.nodes.is_empty() {
         services.extend(rebalance::services(view));
     }
+    let is_any = dirty.volumes || !dirty.nodes.is_empty();
+    if is_any || !services.is_empty() {
+        services.extend(together::partners(
+            view,
+            (!is_any).then_some(&dirty.services),
+        ));
+    }
     if dirty.volumes {
         services.extend(claims::services(view));
     }
@@ -313,7 +324,7 @@ fn orchestrate<'a>(
     now: Time,
 ) -> Option<Work<'a>> {
     let service = view.service(id)?;
-    if let Some(slots) = slots {
+    if let Some(slots) = slots.filter(|_| !service.spec.task.container.is_one_off()) {
         let mut work = Work::new(view, service, now);
         work.partial = true;
         let backlog = dirty.backlogs.get(id);
@@ -336,6 +347,7 @@ fn orchestrate<'a>(
     let mut work = Work::new(view, service, now);
     match service.spec.mode {
         _ if service.pending_delete => removal::reconcile(&mut work),
+        _ if one_off::expire(&mut work) => return Some(work),
         _ if cron::awaits_first_run(&work) => {}
         // Without its template a service cannot be planned; the log always contains the template
         // first.

@@ -8,7 +8,7 @@ use super::emit::Piece;
 use super::filter::Pipeline;
 use super::nodes::{Row, Table, takes_tasks};
 use crate::volumes::{self, Mounted, node_name};
-use crate::{Mint, Store, strays};
+use crate::{Mint, Store, joins, strays};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use wsw_api::architecture::Architecture;
 use wsw_api::entry::Change;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::id::{JobId, NodeId, ServiceId};
-use wsw_api::object::{Node, Template};
+use wsw_api::object::{Node, Service, Template};
 use wsw_api::spec::Availability;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::{
@@ -56,23 +56,30 @@ impl<'a> Group<'a> {
             claims: [(first.name.as_str(), first)].into(),
             templates: BTreeMap::new(),
         };
-        let mut slots: Vec<(&Template, Vec<&VolumeClaim>)> = Vec::new();
+        // The slots of joined services count as one.
+        let mut slots: BTreeMap<_, (Vec<&Service>, Vec<&VolumeClaim>)> = BTreeMap::new();
         for service in view.services() {
-            let template = view.template(&service.id, service.template);
-            if let Some((mounted, template)) = Mounted::of_service(view, service).zip(template) {
-                for slot in mounted.slots() {
-                    let here = mounted
-                        .claims(slot)
-                        .filter(|claim| claim.node == first.node);
-                    slots.push((template, here.map(|claim| &**claim).collect()));
-                }
+            let Some(mounted) = Mounted::of_service(view, service) else {
+                continue;
+            };
+            let root = joins::root(view, service);
+            let is_single = joins::is_joined(view, root) && view.replicas(root) <= 1;
+            for slot in mounted.slots() {
+                let key = (root.id, if is_single { 1 } else { slot });
+                let (services, claims) = slots.entry(key).or_default();
+                services.extend([root, &**service]);
+                let here = mounted.claims(slot).filter(|it| it.node == first.node);
+                claims.extend(here.map(|claim| &**claim));
             }
         }
+        let mut slots: Vec<_> = slots.into_values().collect();
         while let Some(at) = slots.iter().position(|(_, claims)| {
             (claims.iter()).any(|claim| group.claims.contains_key(claim.name.as_str()))
         }) {
-            let (template, claims) = slots.swap_remove(at);
-            group.templates.insert(template.service, template);
+            let (services, claims) = slots.swap_remove(at);
+            let bound = services.iter().filter(|it| !it.spec.mode.is_global());
+            let templates = bound.filter_map(|it| view.template(&it.id, it.template));
+            (group.templates).extend(templates.map(|it| (it.service, &**it)));
             (group.claims).extend(claims.into_iter().map(|claim| (claim.name.as_str(), claim)));
         }
         group

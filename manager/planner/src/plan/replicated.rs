@@ -45,8 +45,9 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
     let surplus: BTreeSet<u32> = if taken <= replicas {
         BTreeSet::new()
-    } else if work.mounted.is_some_and(Mounted::has_slot_volumes) {
-        // Unlike in Swarm the highest slots go, so that those that stay have the oldest data.
+    } else if work.is_joined || work.mounted.is_some_and(Mounted::has_slot_volumes) {
+        // Unlike in Swarm the highest slots go, so that those that stay have the oldest data, and have the
+        // numbers of their partners.
         let occupied = slots.iter().filter(|slot| slot.kind != Kind::Empty);
         occupied.skip(replicas).map(|slot| slot.number).collect()
     } else {

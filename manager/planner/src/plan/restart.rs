@@ -9,6 +9,7 @@
 //! with a window, `history.rs` keeps the tasks that count as attempts beyond that limit.
 
 use super::work::{Create, Judgement, Work};
+use crate::joins;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::object::Service;
@@ -66,6 +67,7 @@ pub(super) fn should_restart(
 ) -> bool {
     let policy = &work.service.spec.task.restart;
     let allowed = match policy.condition {
+        _ if has_followed(work, task) => true,
         RestartCondition::None => false,
         RestartCondition::Any if work.job.is_none() => true,
         // A completed job is not restarted: "any" means "on-failure" for it, as in Swarm.
@@ -77,6 +79,11 @@ pub(super) fn should_restart(
         && (cause == Cause::Node
             || policy.max_attempts == 0
             || attempts(slot, task, policy.window) < policy.max_attempts)
+}
+
+/// True for a task that has stopped with the one that it had joined.
+pub(super) fn has_followed(work: &Work<'_>, task: &Task) -> bool {
+    task.status.state == TaskState::Shutdown && joins::partner(&work.service.spec.task).is_some()
 }
 
 /// Number of attempts of the slot with this template: in total, or within the window before the

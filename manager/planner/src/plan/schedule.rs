@@ -12,6 +12,7 @@ use super::generic::Claim;
 use super::nodes::{Row, Table};
 use super::rebalance;
 use super::spread::{Branch, Key};
+use super::together::bound_node;
 use super::work::{Create, Op, Work};
 use crate::Store;
 use crate::constraint::Attribute;
@@ -235,26 +236,28 @@ impl<'t> Batch<'t> {
         claims: &mut Claims<'_>,
     ) -> bool {
         let (view, mounted) = (self.view, work.mounted);
-        // A task of a global service has its node already; others get that of their volumes.
+        let joined = Some(work.service).filter(|_| work.is_joined);
+        // A task of a global service has its node already; others get that of their volumes or partners.
         let mut place = |node: Option<NodeId>, slot: u32| {
             if let Some(node) = node {
                 return Some(self.fit(node, table, addresses));
             }
-            let mounted = mounted?;
-            let placed = match claims.home(mounted, slot) {
+            let placed = match bound_node(view, (mounted, joined), slot, claims) {
                 Err(why) => Err(why.into()),
-                Ok(Some(claim)) => self.fit(claim.node, table, addresses).map_err(|why| {
-                    let home = volumes::node_name(view, &claim.node);
-                    format!("volume {} is on {home}: {why}", claim.name).into()
+                Ok(Some((node, what))) => self.fit(node, table, addresses).map_err(|why| {
+                    format!("{what} is on {}: {why}", volumes::node_name(view, &node)).into()
                 }),
                 // The first replica chooses the home for all.
-                Ok(None) if claims.lacks_shared(mounted, slot) => {
+                Ok(None) if claims.lacks_shared(mounted?, slot) => {
                     let mut tree = self.tree(table);
                     Ok(self.take(&mut tree, table, addresses)?)
                 }
                 Ok(None) => return None,
             };
-            Some(placed.inspect(|spot| claims.share(mounted, slot, spot.node)))
+            if let (Ok(spot), Some(mounted)) = (&placed, mounted) {
+                claims.share(mounted, slot, spot.node);
+            }
+            Some(placed)
         };
         let mut has_pending = false;
         for (group, task) in std::mem::take(&mut work.waiting) {

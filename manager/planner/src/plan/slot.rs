@@ -285,6 +285,7 @@ fn after_end(
     // the delay.
     let after = match cause {
         Cause::Task => After::Delay { counts: true },
+        Cause::Node if restart::has_followed(work, task) => After::End,
         Cause::Node if task.status.state == TaskState::Shutdown => After::Delay { counts: false },
         Cause::Node => After::End,
     };

@@ -10,14 +10,15 @@ use super::generic::Claim;
 use super::nodes::{self, Verdict};
 use super::rebalance::Moves;
 use super::stale::Difference;
-use crate::Store;
+use super::together;
 use crate::constraint::Constraint;
 use crate::volumes::{self, Mounted};
+use crate::{Store, joins};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::Automation;
 use wsw_api::entry::{Change, Guard};
-use wsw_api::id::{NodeId, TaskId};
+use wsw_api::id::{NodeId, ServiceId, TaskId};
 use wsw_api::network::NetworkAddress;
 use wsw_api::object::{Service, Template};
 use wsw_api::task::{DesiredState, Task, TaskState};
@@ -102,6 +103,8 @@ pub(super) struct Work<'a> {
     pub(super) template: Option<&'a Arc<Template>>,
     /// Volumes of its new tasks, if claims can bind them.
     pub(super) mounted: Option<Mounted<'a>>,
+    /// It joins another service, or another one joins it.
+    pub(super) is_joined: bool,
     /// Settings from the labels of the service; none if one of them is not valid.
     pub(super) automation: Automation,
     /// Dependency that its new tasks wait for.
@@ -159,6 +162,7 @@ impl<'a> Work<'a> {
             service,
             template,
             mounted: Mounted::of_service(view, service),
+            is_joined: joins::is_joined(view, service),
             // Earlier versions accepted any value of the labels.
             automation: Automation::parse(&service.spec.annotations.labels).unwrap_or_default(),
             hold: None,
@@ -183,8 +187,16 @@ impl<'a> Work<'a> {
             seen: BTreeMap::new(),
             differences: BTreeMap::new(),
         };
+        work.automation.rebalance &= !work.is_joined;
         work.hold = after::hold(&work);
         work
+    }
+
+    /// The service whose changes concern this one; inside, none if it does not exist.
+    pub(super) fn awaited(&self) -> Option<Option<ServiceId>> {
+        let partner = joins::partner(&self.service.spec.task);
+        let partner = partner.map(|name| Some(self.view.service_by_name(name)?.id));
+        self.hold.as_ref().map(|hold| hold.on).or(partner)
     }
 
     /// Desired state of a task that may start.
@@ -249,9 +261,10 @@ impl<'a> Work<'a> {
         })
     }
 
-    /// True if the task has to stop because a volume leaves its node.
+    /// True if the task has to stop because a volume or a joined task leaves its node.
     pub(super) fn is_displaced(&self, task: &Task) -> bool {
-        self.mounted.is_some() && volumes::is_displaced(self.view, task)
+        (self.mounted.is_some() && volumes::is_displaced(self.view, task))
+            || (self.is_joined && together::is_apart(self, task))
     }
 
     /// True if a claimed volume keeps the task and its successors on their node.

@@ -5,18 +5,24 @@
 //! where the old one stopped. Each action moves a step or a state forward. A service is written after
 //! those that it depends on are up, and goes back before them. Services are removed only after all
 //! others have been monitored, except one whose data another service takes over: it has exited before
-//! that one is written.
+//! that one is written. Services that are replaced are removed before any other step.
 
+mod compose;
 pub mod data;
 mod difference;
 mod history;
 mod preview;
+mod replace;
+#[cfg(test)]
+mod replace_tests;
 #[cfg(test)]
 mod tests;
 mod writes;
 
+pub use compose::{add_defaults, inherit_volumes};
 pub use difference::{difference, pauses};
 pub use preview::{begin, next_number, review, successions, try_out};
+pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};
 pub(crate) use writes::{Action, carry_out};
 
 use crate::control::release::changed;
@@ -104,7 +110,7 @@ fn verdict(view: &Store, head: &Release, part: &Part, now: Time, due: &mut Due) 
     let (wanted, at) = match part.step {
         Step::Applied(at) => (part.spec.clone(), at),
         Step::Reverted(at) => (restored(part), at),
-        Step::Unchanged | Step::Waiting => return None,
+        Step::Unchanged | Step::Waiting | Step::Cleared => return None,
     };
     let taken =
         |how: &str| Verdict::Taken(failure(part, None, format!("{how} during the release")));
@@ -180,6 +186,9 @@ fn dependencies<'a>(
 
 fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     let StoredRelease { head, parts } = release;
+    if let Some(steps) = replace::make_way(view, release) {
+        return due.actions.extend(steps);
+    }
     let mut verdicts = BTreeMap::new();
     for part in parts.values() {
         match verdict(view, head, part, now, due) {
@@ -194,7 +203,11 @@ fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         Some(_) => true,
         None => other.step == Step::Unchanged,
     };
-    let waiting = || parts.values().filter(|part| part.step == Step::Waiting);
+    let waiting = || {
+        parts
+            .values()
+            .filter(|part| matches!(part.step, Step::Waiting | Step::Cleared))
+    };
     let is_settled = verdicts.values().all(|it| matches!(it, Verdict::Done));
     let find = |name: &str| parts.get(name).map(|part| &**part);
     let mut next: Vec<_> = waiting().filter(|part| part.spec.is_some()).collect();
@@ -226,11 +239,19 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     let StoredRelease { head, parts } = release;
     let cause = head.failure.clone().unwrap_or_default();
     let find = |name: &str| parts.get(name).map(|part| &**part);
+    if let Some(steps) = replace::make_way(view, release) {
+        let has_logs =
+            cause.task.is_some() && find(&cause.service).is_some_and(|it| it.is_replaced);
+        if !has_logs || due.has_come(head.since.after(LOG_GRACE_PERIOD), now) {
+            due.actions.extend(steps);
+        }
+        return;
+    }
     let mut pending = BTreeMap::new();
     let (mut is_settled, mut stuck) = (true, None);
     for part in parts.values() {
         let is_back = match part.step {
-            Step::Applied(_) => false,
+            Step::Applied(_) | Step::Cleared => false,
             _ => match verdict(view, head, part, now, due) {
                 Some(Verdict::Coming(_)) => false,
                 Some(Verdict::Failed(why) | Verdict::Taken(why)) => {
@@ -251,13 +272,16 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     // A removed service is up again before the old versions that depend on it.
     let awaits_return = |part: &Part| {
         let earlier = named_by(part.before.as_deref(), |name| pending.get(name).copied());
-        earlier.iter().any(|(other, _)| other.spec.is_none())
+        (earlier.iter()).any(|(other, _)| other.spec.is_none() || other.is_replaced)
     };
     // Services that others still need in their new version.
-    let needed: BTreeSet<&str> = (pending.values().filter(|part| !awaits_return(part)))
-        .flat_map(|part| dependencies(part, find))
-        .map(|(other, _)| other.name.as_str())
-        .collect();
+    let needed: BTreeSet<&str> = (pending
+        .values()
+        .filter(|part| !part.is_replaced && !awaits_return(part)))
+    .flat_map(|part| dependencies(part, find))
+    .filter(|(other, _)| !other.is_replaced)
+    .map(|(other, _)| other.name.as_str())
+    .collect();
     let handover = Handover::new(view, parts.values(), true);
     let (takers, givers): (BTreeSet<&str>, BTreeSet<&str>) = (handover
         .waits()
@@ -265,7 +289,7 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     .unzip();
     for part in parts
         .values()
-        .filter(|part| matches!(part.step, Step::Applied(_)))
+        .filter(|part| matches!(part.step, Step::Applied(_) | Step::Cleared))
     {
         let name = part.name.as_str();
         let has_logs = name == cause.service && cause.task.is_some() && part.before.is_none();
@@ -303,6 +327,10 @@ pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, Str
     let (at, done) = match part.step {
         Step::Unchanged => return ("unchanged", String::new()),
         Step::Waiting if head.state == State::Deploying => return ("waiting", String::new()),
+        Step::Cleared if head.state.is_in_progress() => {
+            return ("waiting", "it is replaced".to_owned());
+        }
+        Step::Cleared => return ("removed", String::new()),
         Step::Waiting => return ("not changed", String::new()),
         Step::Applied(_) if part.spec.is_none() => return ("removed", String::new()),
         Step::Reverted(_) if part.before.is_none() => return ("removed", String::new()),

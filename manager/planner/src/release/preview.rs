@@ -12,6 +12,7 @@ use wsw_api::error::{Error, Result};
 use wsw_api::registry::AuthFrom;
 use wsw_api::release::{MAX_RELEASE_SERVICES, Part, Release, Step};
 use wsw_api::time::Time;
+use wsw_api::volume::data::Data;
 
 /// Returns the number of a stack's next release, unless one is in progress.
 pub fn next_number(view: &Store, stack: &str) -> Result<u64> {
@@ -43,57 +44,67 @@ pub fn review(
             "Services: a release has at most {MAX_RELEASE_SERVICES}"
         )));
     }
+    let order = order(&copy, parts).map_err(|(taker, giver, data)| {
+        Error::conflict(format!(
+            "service {taker} takes over {data} from {giver}, which cannot be updated before it; run `wsw service stop {giver}` first"
+        ))
+    })?;
+    let mut all = Vec::new();
+    for part in order {
+        let (name, spec) = (&part.name, part.spec.as_deref());
+        let Some(write) = writes::write(&copy, name, spec, part.auth.clone(), AuthFrom::Spec)
+        else {
+            continue;
+        };
+        let named = |text: &str| format!("service {name}: {text}");
+        let outcome = try_out(&mut copy, &write, now, mint).map_err(|error| Error {
+            message: named(crate::refusal::description(&error.message)),
+            ..error
+        })?;
+        if let Outcome::ServiceCreated { warnings, .. } | Outcome::Warnings(warnings) = outcome {
+            all.extend(warnings.iter().map(|text| named(text)));
+        }
+    }
+    Ok(all)
+}
+
+/// Returns the services in an order in which a release can write them. An error has a service that would
+/// wait for ever, the one that it waits for, and their data.
+pub(super) fn order<'a>(
+    view: &Store,
+    parts: &'a [Arc<Part>],
+) -> Result<Vec<&'a Part>, (String, String, Data)> {
     let changed = parts
         .iter()
         .filter(|part| part.step == Step::Waiting && part.spec.is_some());
     let mut left: BTreeMap<&str, &Part> =
         changed.map(|part| (part.name.as_str(), &**part)).collect();
-    let handover = Handover::new(&copy, parts, false);
+    let handover = Handover::new(view, parts, false);
     let mut all = Vec::new();
     while !left.is_empty() {
         let giver = |part: &Part| {
             let mut givers = handover.givers(&part.name);
             let found = givers.find(|(giver, _)| left.contains_key(giver.name.as_str()));
-            found.map(|(giver, data)| (&giver.name, data))
+            found.map(|(giver, data)| (part.name.clone(), giver.name.clone(), data.clone()))
         };
         let is_free = |part: &&Part| {
             dependencies(part, |name| left.get(name).copied()).is_empty() && giver(part).is_none()
         };
         let mut next: Vec<&Part> = left.values().copied().filter(is_free).collect();
         if next.is_empty() {
-            if let Some((part, (giver, data))) = left.values().find_map(|it| Some((it, giver(it)?)))
-            {
-                return Err(Error::conflict(format!(
-                    "service {} takes over {data} from {giver}, which cannot be updated before it; run `wsw service stop {giver}` first",
-                    part.name
-                )));
-            }
+            left.values().find_map(|it| giver(it)).map_or(Ok(()), Err)?;
             // A cycle, which the write of one of them refuses.
             next = left.values().copied().collect();
         }
-        let removed = next.iter().flat_map(|part| handover.givers(&part.name));
-        let removed = removed
-            .map(|(giver, _)| giver)
-            .filter(|giver| giver.spec.is_none());
-        for Part {
-            name, spec, auth, ..
-        } in removed.chain(next.iter().copied())
-        {
-            left.remove(name.as_str());
-            let Some(write) =
-                writes::write(&copy, name, spec.as_deref(), auth.clone(), AuthFrom::Spec)
-            else {
-                continue;
-            };
-            let named = |text: &str| format!("service {name}: {text}");
-            let outcome = try_out(&mut copy, &write, now, mint).map_err(|error| Error {
-                message: named(crate::refusal::description(&error.message)),
-                ..error
-            })?;
-            if let Outcome::ServiceCreated { warnings, .. } | Outcome::Warnings(warnings) = outcome
-            {
-                all.extend(warnings.iter().map(|text| named(text)));
-            }
+        let givers = next.iter().flat_map(|part| handover.givers(&part.name));
+        all.extend(
+            givers
+                .map(|(giver, _)| giver)
+                .filter(|it| it.spec.is_none()),
+        );
+        for part in next {
+            left.remove(part.name.as_str());
+            all.push(part);
         }
     }
     Ok(all)

@@ -35,7 +35,7 @@ fn after(mut spec: ServiceSpec, other: &str) -> ServiceSpec {
     spec
 }
 
-fn broken(mut spec: ServiceSpec) -> ServiceSpec {
+pub(super) fn broken(mut spec: ServiceSpec) -> ServiceSpec {
     spec.task.container.image = BROKEN.into();
     spec
 }
@@ -55,6 +55,7 @@ pub(super) fn begin(world: &mut World, specs: Vec<ServiceSpec>) -> wsw_api::Resu
                 Step::Waiting
             },
             before: None,
+            is_replaced: false,
         })
     };
     let gone =
@@ -66,7 +67,9 @@ pub(super) fn begin(world: &mut World, specs: Vec<ServiceSpec>) -> wsw_api::Resu
             .map(|it| part(&it.annotations.name, Some(it.clone()))),
     );
     let now = world.now;
-    super::review(view.clone(), &parts, now, &mut world.mint())?;
+    let mut copy = view.clone();
+    super::mark_replaced((&view, &mut copy), &mut parts, &[], now);
+    super::review(copy, &parts, now, &mut world.mint())?;
     let head = Release {
         stack: "app".into(),
         number: super::next_number(&view, "app")?,
@@ -118,7 +121,7 @@ pub(super) fn finish(world: &mut World, may_share: bool) -> State {
     panic!("the release does not end");
 }
 
-fn deployed(specs: Vec<ServiceSpec>) -> World {
+pub(super) fn deployed(specs: Vec<ServiceSpec>) -> World {
     let mut world = World::latest(1);
     begin(&mut world, specs).unwrap();
     assert_eq!(finish(&mut world, true), State::Complete);
@@ -195,20 +198,9 @@ fn service_that_stays_lets_go_of_a_volume_first() {
 }
 
 #[test]
-fn handover_against_a_dependency_names_the_way() {
+fn handover_against_a_dependency_removes_the_giver_first() {
     let mut world = deployed(vec![service("app", &["rows"])]);
     let next = vec![after(service("app", &[]), "db"), service("db", &["rows"])];
-    let error = begin(&mut world, next.clone()).unwrap_err().message;
-    assert!(
-        error.contains("run `wsw service stop app_app` first"),
-        "{error}"
-    );
-    let id = world.store.service_by_name("app_app").unwrap().id;
-    world.update(id, |spec| {
-        let labels = &mut spec.annotations.labels;
-        labels.insert(wsw_api::service_labels::STOPPED.into(), "true".into());
-    });
-    world.settle();
     begin(&mut world, next).unwrap();
     assert_eq!(finish(&mut world, false), State::Complete);
 }

@@ -10,7 +10,7 @@ use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Change;
 use wsw_api::error::Result;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
-use wsw_api::release::{Failure, Part, Release, State, Step};
+use wsw_api::release::{Failure, NetworkSwap, Part, Release, State, Step};
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::Time;
 
@@ -19,6 +19,9 @@ use wsw_api::time::Time;
 pub(crate) enum Action {
     Apply(Arc<Release>, Arc<Part>),
     Revert(Arc<Release>, Arc<Part>),
+    /// Removes a service that is replaced.
+    Clear(Arc<Release>, Arc<Part>),
+    Swap(Arc<Release>, Vec<NetworkSwap>),
     Put(Release),
     Forget(Vec<Change>),
 }
@@ -32,6 +35,17 @@ pub(crate) fn carry_out(view: &Store, action: Action, now: Time, mint: &mut Mint
     let (head, part, step) = match action {
         Action::Put(head) => return unguarded(vec![put(head)]),
         Action::Forget(changes) => return unguarded(changes),
+        Action::Swap(head, swaps) => {
+            let swapped = super::replace::swap(view, &swaps, now);
+            return unguarded(swapped.unwrap_or_else(|error| {
+                let why = Failure {
+                    message: format!("a network cannot be replaced: {}", error.message),
+                    ..Failure::default()
+                };
+                vec![refused(&head, why, now)]
+            }));
+        }
+        Action::Clear(head, part) => (head, part, Step::Cleared),
         Action::Apply(head, part) => (head, part, Step::Applied(now)),
         Action::Revert(head, part) => (head, part, Step::Reverted(now)),
     };
@@ -47,6 +61,9 @@ pub(crate) fn carry_out(view: &Store, action: Action, now: Time, mint: &mut Mint
     }]);
     let written = match step {
         Step::Applied(_) => apply(view, &head, &part, now, mint),
+        Step::Cleared => write(view, &part.name, None, None, AuthFrom::Spec)
+            .map(|removal| control::handle(view, &removal, now, mint))
+            .transpose(),
         _ => revert(view, &head, &part, now, mint),
     };
     match written {
@@ -57,14 +74,18 @@ pub(crate) fn carry_out(view: &Store, action: Action, now: Time, mint: &mut Mint
         }
         Err(error) => {
             let why = super::failure(&part, None, error.message);
-            let head = match head.failure.clone() {
-                None => changed(&head, State::RollingBack, Some(why), now),
-                Some(cause) => changed(&head, State::Paused, Some(stuck(cause, &why)), now),
-            };
-            piece.changes = vec![put(head)];
+            piece.changes = vec![refused(&head, why, now)];
         }
     }
     piece
+}
+
+/// Ends a release, or its rollback, after a step that was refused.
+fn refused(head: &Release, why: Failure, now: Time) -> Change {
+    put(match head.failure.clone() {
+        None => changed(head, State::RollingBack, Some(why), now),
+        Some(cause) => changed(head, State::Paused, Some(stuck(cause, &why)), now),
+    })
 }
 
 /// Adds to the cause of a rollback why it could not complete.
@@ -120,7 +141,7 @@ fn revert(
     // A service that a user has removed stays so, and one may have gone back by its own settings.
     let before = super::restored(part);
     let is_back = match view.service_by_name(&part.name) {
-        None => part.spec.is_some(),
+        None => part.spec.is_some() && !part.is_replaced,
         Some(service) => Some(&service.spec) == before.as_ref(),
     };
     let write = write(
@@ -140,7 +161,7 @@ fn revert(
         };
         if service.spec.mode.is_job() {
             skip_job(service);
-        } else if part.spec.is_some() && before.is_some() {
+        } else if part.spec.is_some() && before.is_some() && !part.is_replaced {
             let message = format!("release {} is rolled back", head.number);
             service.update_status = Some(rollback_status(now, &message));
         }

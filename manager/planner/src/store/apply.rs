@@ -368,6 +368,8 @@ impl Store {
         ) {
             self.globals.insert(service.id);
         }
+        let partners = service.spec.task.container.joins();
+        (self.followers).extend(partners.map(|name| (name.to_owned(), service.id)));
     }
 
     fn unindex_service(&mut self, service: &Service) {
@@ -384,6 +386,9 @@ impl Store {
             }
         }
         self.globals.remove(&service.id);
+        for name in service.spec.task.container.joins() {
+            self.followers.remove(&(name.to_owned(), service.id));
+        }
         self.address_seekers.remove(&service.id);
     }
 

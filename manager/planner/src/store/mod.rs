@@ -102,6 +102,8 @@ pub struct Store {
     /// Tasks that wait for a node, with their services and slots.
     unplaced: OrdSet<(ServiceId, u32, TaskId)>,
     globals: OrdSet<ServiceId>,
+    /// Services that join others, each behind the name of its partner.
+    followers: OrdSet<(String, ServiceId)>,
     texts: text::Texts,
     networks: OrdMap<NetworkId, Arc<Network>>,
     network_names: OrdMap<Arc<str>, NetworkId>,
@@ -261,6 +263,19 @@ impl Store {
     /// Ids of the global services.
     pub(crate) fn global_services(&self) -> impl Iterator<Item = ServiceId> + '_ {
         self.globals.iter().copied()
+    }
+
+    /// Services whose tasks join those of the named one.
+    pub(crate) fn followers(&self, partner: &str) -> impl Iterator<Item = &Service> + use<'_> {
+        let key = |byte| (partner.to_owned(), ServiceId::from_bytes([byte; 16]));
+        let own = (!self.followers.is_empty()).then(|| self.followers.range(key(0)..=key(u8::MAX)));
+        let own = own.into_iter().flatten();
+        own.filter_map(|(_, id)| Some(&**self.services.get(id)?))
+    }
+
+    /// Services whose tasks join those of any other.
+    pub(crate) fn all_followers(&self) -> impl Iterator<Item = &Service> {
+        (self.followers.iter()).filter_map(|(_, id)| Some(&**self.services.get(id)?))
     }
 
     /// All tasks, ordered by id.

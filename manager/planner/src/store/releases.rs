@@ -88,9 +88,9 @@ impl Store {
             return;
         };
         let part = Arc::make_mut(part);
-        part.step = step;
-        if matches!(step, Step::Applied(_)) {
+        if part.step == Step::Waiting {
             part.before = current;
         }
+        part.step = step;
     }
 }

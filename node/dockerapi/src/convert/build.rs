@@ -11,7 +11,7 @@ use wsw_api::log::Stream;
 use wsw_api::reference::{Reference, with_tag};
 use wsw_api::spec::Resources;
 use wsw_api::{Error, Result};
-use wsw_builder::{BuiltImage, Options, Progress, Record};
+use wsw_builder::{BuiltImage, NamedContext, Options, Progress, Record};
 use wsw_engine_types::image::CacheRecord;
 
 /// Digits of an id in the output.
@@ -39,6 +39,7 @@ pub fn options(query: &Query) -> Result<Options> {
         0 => 100_000,
         period => period,
     };
+    let images: BTreeMap<String, String> = parsed(query, "wswimages")?;
     Ok(Options {
         names: names.map(checked_tag).collect::<Result<_>>()?,
         arguments: parsed(query, "buildargs")?,
@@ -61,7 +62,10 @@ pub fn options(query: &Query) -> Result<Options> {
             pids: 0,
         },
         makes_volumes: false,
-        contexts: BTreeMap::new(),
+        contexts: images
+            .into_iter()
+            .map(|(name, image)| (name, NamedContext::Image(image)))
+            .collect(),
     })
 }
 

@@ -171,7 +171,9 @@ fn check_state(task: &LocalTask) -> Result<(), ApiError> {
     let id = container_id(task.id);
     let state = ContainerState::of_task(task);
     let text = match state {
-        None if !task.is_running() => format!("container {id} is not running"),
+        None if !task.is_running() && !task.awaits_client() => {
+            format!("container {id} is not running")
+        }
         Some(ContainerState::Paused) => {
             format!("container {id} is paused, unpause the container before attach")
         }
@@ -186,8 +188,11 @@ fn check_state(task: &LocalTask) -> Result<(), ApiError> {
 /// Returns true when the end of a client's input is also the end of the container's. The client then
 /// still receives the output.
 fn passes_end_of_input(task: &LocalTask) -> bool {
-    let own = task.standalone.as_ref();
-    own.is_some_and(|own| own.settings.stdin_once && !own.settings.spec.container.tty)
+    let container = task.template.as_ref().map(|it| &it.spec.container);
+    match &task.standalone {
+        Some(own) => own.settings.ends_input(),
+        None => container.is_some_and(|it| it.is_one_off() && !it.tty),
+    }
 }
 
 /// Returns the task's output from its log.

@@ -136,7 +136,7 @@ pub async fn start(call: Call) -> Answer {
     }
     let id = find(&call).await?;
     let task = local_task(&call, id)?;
-    if task.standalone.is_some() {
+    if task.standalone.is_some() || task.awaits_client() {
         let is_new = call.backend.container_start(id).await?;
         return if is_new {
             no_content()

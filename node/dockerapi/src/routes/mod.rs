@@ -44,6 +44,7 @@ pub mod tasks;
 pub mod top;
 pub mod transfers;
 pub mod usage;
+pub mod volume_transfers;
 pub mod volumes;
 pub mod wait;
 mod websocket;

@@ -333,6 +333,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         payloads,
         secret_env: process.secrets,
         labelled: None,
+        joined: Default::default(),
         networks: Vec::new(),
         standalone: Some(Arc::new(standalone)),
     }

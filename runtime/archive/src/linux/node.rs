@@ -22,7 +22,7 @@ pub struct Node {
 }
 
 impl Node {
-    pub(super) fn new(fd: OwnedFd) -> Result<Self, Errno> {
+    pub(crate) fn new(fd: OwnedFd) -> Result<Self, Errno> {
         let status = rustix::fs::fstat(&fd)?;
         Ok(Self { fd, status })
     }

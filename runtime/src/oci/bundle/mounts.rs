@@ -132,11 +132,11 @@ impl MountInputs<'_> {
 
     fn volume(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         let options = mount.volume.clone().unwrap_or_default();
-        let driver = options.driver.unwrap_or_default();
+        let driver = options.driver.clone().unwrap_or_default();
         let new = NewVolume {
             name: mount.source.clone(),
             driver: driver.name,
-            labels: options.labels,
+            labels: options.labels.clone(),
             options: driver.options,
         };
         let (volume, kind) =
@@ -158,6 +158,7 @@ impl MountInputs<'_> {
             }
         };
         let mut path = directory.join(&options.subpath);
+        source::create_subpath(directory, &options);
         let source = match source::volume(&volume.name, directory, &options.subpath) {
             // Another container may make the subpath before this one starts.
             Err(Error::Invalid(_)) if !self.starts => {

@@ -57,8 +57,7 @@ pub(crate) fn attach(
     };
     let Some(container) = container.filter(|container| has_endpoints(&container.settings)) else {
         // Without a network (`--network none`) it has the loopback interface alone.
-        let has_none =
-            container.is_some_and(|container| container.settings.network == NetworkMode::None);
+        let has_none = request.network_mode() == Some(&NetworkMode::None);
         let reaches_outside = reaches_outside && !has_none;
         return oci
             .network
@@ -239,8 +238,9 @@ pub(crate) fn write_files(
     };
     let domain = request.host().map_or("", |host| &host.domain);
     let line = |address: Ipv4Addr| etc_files::own_line(address.into(), &hostname(request), domain);
+    let lines = addresses.into_iter().map(line).chain(own_names(request));
     let addresses = etc_files::Addresses {
-        own: (!shared).then(|| addresses.into_iter().map(line).collect()),
+        own: (!shared).then(|| lines.collect()),
         gateway: oci.defaults.host_gateway.or(own),
     };
     etc_files::write(
@@ -254,6 +254,20 @@ pub(crate) fn write_files(
         etc_files::share_resolver(bundle, &container.confinement.dns)?;
     }
     Ok(())
+}
+
+/// Returns the lines of `hosts` that lead the names of a service to the task itself, as under Compose. The
+/// virtual IP would lead to other tasks, and cannot be bound.
+fn own_names(request: &TaskRequest) -> impl Iterator<Item = String> {
+    let is_compose = wsw_api::service_labels::is_compose(&request.service_labels);
+    let attached = request.networks.iter().filter(move |_| is_compose);
+    attached.map(|own| {
+        let mut asked = request.spec.networks.iter();
+        let asked = asked.find(|it| it.network == own.network.id);
+        let aliases = asked.into_iter().flat_map(|it| &it.aliases);
+        let names = aliases.chain([&request.service_name]).map(String::as_str);
+        etc_files::hosts_line(own.address.into(), &names.collect::<Vec<_>>())
+    })
 }
 
 fn endpoints(request: &TaskRequest) -> impl Iterator<Item = &Endpoint> {

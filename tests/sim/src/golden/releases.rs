@@ -6,9 +6,9 @@ use crate::small_cluster::service;
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
-use wsw_api::release::{Failure, Part, Release, State, Step};
+use wsw_api::release::{Failure, NetworkSwap, Part, Release, State, Step};
 use wsw_api::spec::{ServiceMode, Swap};
-use wsw_api::{TaskId, Time};
+use wsw_api::{NetworkId, TaskId, Time};
 use wsw_planner::Encoding;
 use wsw_planner::store::Snapshot;
 
@@ -30,6 +30,7 @@ pub fn all() -> Vec<Form> {
             task: Some(TaskId::from_bytes([0x5c; 16])),
             message: "exit 1".into(),
         }),
+        networks: Vec::new(),
     };
     let spec = Some(Arc::new(service(ServiceMode::Global)));
     let part = |step| Part {
@@ -38,6 +39,7 @@ pub fn all() -> Vec<Form> {
         auth: None,
         step,
         before: spec.clone(),
+        is_replaced: false,
     };
     let parts = vec![Arc::new(part(Step::Unchanged))];
     let states = [
@@ -90,9 +92,28 @@ pub fn all() -> Vec<Form> {
         bytes: Some(-1),
         swappiness: Some(10),
     };
+    let network = |byte| {
+        (
+            NetworkId::from_bytes([byte; 16]),
+            super::networks::network_spec(),
+        )
+    };
+    let replacing = Release {
+        networks: vec![NetworkSwap {
+            old: network(1),
+            new: network(2),
+        }],
+        ..release(State::Deploying)
+    };
+    let replaced = Part {
+        is_replaced: true,
+        ..part(Step::Cleared)
+    };
+    let replacing = Change::PutRelease(Arc::new(replacing), vec![Arc::new(replaced)]);
     let stored = How::Stored(Encoding::Numbered);
     vec![
         form(stored, "releases.changes", &changes),
+        form(stored, "releases.replacing", &replacing),
         form(stored, "releases.snapshot", &snapshot),
         form(stored, "releases.swap", &swapping),
         form(How::Named, "releases.writes", &writes),

@@ -33,6 +33,7 @@ pub const COMMANDS: &[Command] = &[
         it.edit(Project::other_volumes)
     }),
     ("deploy replicas", 2, |it| it.edit(Project::other_replicas)),
+    ("deploy other ports", 3, |it| it.edit(Project::other_ports)),
     ("deploy a failing version", 4, Operator::deploy_failing),
     ("stack rollback", 5, Operator::roll_stack_back),
     ("stack rm", 2, Operator::remove_stack),

@@ -122,6 +122,19 @@ impl Project {
         self.any().mode = ServiceMode::Replicated { replicas };
     }
 
+    /// Deals the published ports anew, so that services take them from each other.
+    pub fn other_ports(&mut self) {
+        let first = chance::below(MAX_SERVICES);
+        for (at, spec) in self.services.values_mut().enumerate() {
+            spec.endpoint.ports.retain(|port| port.published == 0);
+            spec.endpoint.ports.push(PortConfig {
+                target: 80,
+                published: 8_000 + ((first + at) % MAX_SERVICES) as u16,
+                ..PortConfig::default()
+            });
+        }
+    }
+
     /// Returns the services, one of them in a version that fails.
     pub fn failing(&mut self) -> Services {
         let name = self.any().annotations.name.clone();
@@ -197,13 +210,16 @@ pub fn deploy(swarm: &mut Swarm, mut services: Services, restores: Option<u64>) 
                 Step::Waiting
             },
             before: None,
+            is_replaced: false,
         })
     };
-    let parts: Vec<_> = wanted.into_iter().map(part).collect();
+    let mut parts: Vec<_> = wanted.into_iter().map(part).collect();
     if parts.iter().all(|part| part.step == Step::Unchanged) {
         return Ok(());
     }
-    release::review(view.clone(), &parts, now(), &mut chance::id).map_err(|it| it.message)?;
+    let mut copy = view.clone();
+    release::mark_replaced((&view, &mut copy), &mut parts, &[], now());
+    release::review(copy, &parts, now(), &mut chance::id).map_err(|it| it.message)?;
     let head = Release {
         stack: APP.into(),
         number,

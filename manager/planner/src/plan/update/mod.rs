@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::object::UpdateState;
+use wsw_api::service_labels::is_compose;
 use wsw_api::spec::{Availability, UpdateConfig, UpdateOrder};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{Nanos, Time};
@@ -272,7 +273,10 @@ impl Rollout {
             .running_at
             .is_none_or(|at| ended_at <= at.after(self.monitor()));
         let is_of_update = is_replacement(task) && self.is_since_start(work, task);
-        if is_monitored && is_of_update && Cause::of(task) == Cause::Task {
+        let is_done = task.status.state == TaskState::Complete
+            && super::standing::may_end(work.service)
+            && is_compose(&work.service.spec.annotations.labels);
+        if is_monitored && is_of_update && !is_done && Cause::of(task) == Cause::Task {
             self.failures += 1;
             self.failed.get_or_insert(task.id);
         }

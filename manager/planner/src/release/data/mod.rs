@@ -30,6 +30,8 @@ pub struct Survey {
     pub stack: String,
     /// Volumes that have to exist.
     pub external: BTreeSet<String>,
+    /// Volumes that the client fills if they are new, so the plan has to name their node.
+    pub filled: BTreeSet<String>,
     /// The node that has got the request. New paths are created there, if their services fit.
     pub here: Option<NodeId>,
     /// A node without an entry has not answered.

@@ -1,7 +1,8 @@
-//! The last step of keeping data: services that share any get one node, and the plan gets its lines.
+//! The last step of keeping data: services that share any, or that join each other, get one node, and the plan gets its lines.
 
 use super::locate::{Before, Location, Unit, locate, names};
 use super::{Answer, Fate, Line, Placed, Survey};
+use crate::release::compose;
 use crate::volumes::{self, node_name};
 use crate::{Store, kept};
 use std::collections::{BTreeMap, BTreeSet};
@@ -55,6 +56,8 @@ pub fn place(view: &Store, survey: &Survey, specs: &mut [&mut ServiceSpec]) -> R
         pins: BTreeMap::new(),
         placed: Placed::default(),
     };
+    let roots = compose::roots(specs);
+    compose::share_constraints(specs, &roots);
     let units: Vec<Unit<'_>> = specs
         .iter()
         .flat_map(|spec| Unit::all(view, spec))
@@ -62,7 +65,11 @@ pub fn place(view: &Store, survey: &Survey, specs: &mut [&mut ServiceSpec]) -> R
     let mut groups: Vec<Vec<Located<'_>>> = Vec::new();
     for unit in units.iter().filter(|unit| !unit.uses.is_empty()) {
         let located = placing.locate(unit).map_err(|why| refusal(unit, &why))?;
-        let joined = groups.extract_if(.., |group| group.iter().any(|it| it.shares_with(&located)));
+        let root = roots.get(unit.name());
+        let belongs = |it: &Located<'_>| {
+            it.shares_with(&located) || (root.is_some() && root == roots.get(it.unit.name()))
+        };
+        let joined = groups.extract_if(.., |group| group.iter().any(belongs));
         let mut group: Vec<Located<'_>> = joined.flatten().collect();
         group.push(located);
         groups.push(group);
@@ -71,11 +78,12 @@ pub fn place(view: &Store, survey: &Survey, specs: &mut [&mut ServiceSpec]) -> R
         placing.settle(group)?;
     }
     placing.add_left_behind();
-    for spec in specs {
+    for spec in specs.iter_mut() {
         if let Some(node) = placing.pins.get(&spec.annotations.name) {
             kept::pin(spec, *node);
         }
     }
+    compose::share_constraints(specs, &roots);
     Ok(placing.placed)
 }
 
@@ -133,7 +141,9 @@ impl Placing<'_> {
         let homes: BTreeSet<NodeId> = items()
             .filter_map(|(_, location)| location.node())
             .collect();
-        let is_open = homes.is_empty() && items().any(needs_pin);
+        let survey = self.survey;
+        let is_filled = |it: &Use| survey.filled.contains(it.data.name());
+        let is_open = homes.is_empty() && items().any(|item| needs_pin(item) || is_filled(item.0));
         let home = homes
             .first()
             .copied()
@@ -169,7 +179,9 @@ impl Placing<'_> {
                     continue;
                 };
                 // Without a claim, another service of the group could create a new volume elsewhere.
-                let is_awaited = *location == Location::Nowhere && it.writes && group.len() > 1;
+                let is_awaited = *location == Location::Nowhere
+                    && it.writes
+                    && (group.len() > 1 || is_filled(it));
                 if needs_pin(item) {
                     self.pins.entry(unit.name().to_owned()).or_insert(node);
                 } else if is_awaited || matches!(location, Location::Unclaimed(_)) {

@@ -238,6 +238,7 @@ pub(super) fn write(view: &Store, line: &Line) -> PlannedData {
             .node
             .map(|node| volumes::node_name(view, &node))
             .unwrap_or_default(),
+        node_id: line.node.map(|it| it.to_string()).unwrap_or_default(),
         size: line.bytes,
     }
 }

@@ -137,6 +137,7 @@ pub async fn create(mut call: Call) -> Answer {
             .filter(|it| *it > 0)
             .unwrap_or(DEFAULT_TIMEOUT),
         restores: request.restores,
+        networks: trial.swaps.clone(),
         ..Release::default()
     };
     for write in release::begin(&view, &head, &trial.parts) {

@@ -1,23 +1,25 @@
 //! A release tried on a copy of the state, by the code that will decide about it: its objects, its
 //! services, and their differences to what runs.
 
+mod networks;
+
 use super::{data, images};
 use crate::call::Call;
-use crate::convert::{changed_settings, network, payload, service};
+use crate::convert::{changed_settings, payload, service};
 use crate::error::ApiError;
-use crate::routes::{networks, service_networks};
+use crate::routes::service_networks;
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
-use wsw_api::network::NetworkScope;
+use wsw_api::gateway::traefik;
 use wsw_api::payload::{Payload, PayloadKind, PayloadSpec};
 use wsw_api::registry::RegistryAuth;
-use wsw_api::release::{Part, State, Step};
+use wsw_api::release::{NetworkSwap, Part, State, Step};
 use wsw_api::spec::ServiceSpec;
+use wsw_api::volume::transfer::PROJECT_PATH;
 use wsw_api::{Error, PayloadId};
-use wsw_engine_types::network::NetworkCreate;
 use wsw_engine_types::release::{
     PlannedChange, PlannedData, ReleasePlan, ReleaseRequest, ReleasedService,
 };
@@ -33,7 +35,10 @@ pub(super) struct Trial {
     /// Writes of networks, secrets, configs and claims.
     pub objects: Vec<Write>,
     pub parts: Vec<Arc<Part>>,
+    pub swaps: Vec<NetworkSwap>,
     changes: Vec<PlannedChange>,
+    /// Volumes that the client fills between the plan and the release, if they are new.
+    filled: BTreeSet<String>,
     data: Vec<PlannedData>,
     warnings: Vec<String>,
     /// Versions of the stack's own secrets and configs, by name.
@@ -55,10 +60,7 @@ impl Trial {
         (request, hints): Request<'_>,
     ) -> Result<Self, ApiError> {
         let (mut trial, mut copy) = (Self::default(), view.clone());
-        for body in request.networks() {
-            let added = trial.add_network(call, &mut copy, body.clone()).await;
-            added.map_err(|error| of("network", body.name(), error))?;
-        }
+        trial.add_networks(call, &mut copy, request).await?;
         for (kind, all) in [
             (PayloadKind::Secret, request.secrets()),
             (PayloadKind::Config, request.configs()),
@@ -84,22 +86,7 @@ impl Trial {
                 )));
             }
         }
-        for (name, (spec, _)) in &mut wanted {
-            let Some(spec) = spec else { continue };
-            // A restart by hand is no difference.
-            spec.task.force_update =
-                (view.service_by_name(name)).map_or(0, |it| it.spec.task.force_update);
-            let own_volume = |task, target: &str| call.backend.own_volume(task, target);
-            let warnings = match hints.get(name) {
-                Some(hints) => kept::complete(view, spec, hints, &own_volume),
-                None => kept::restore(view, spec, &own_volume),
-            };
-            (trial.warnings).extend(
-                warnings
-                    .iter()
-                    .map(|text| format!("service {name}: {text}")),
-            );
-        }
+        trial.complete(call, view, (request, hints), &mut wanted);
         for service in view.services().filter(|it| is_of(&it.spec, &call.name)) {
             let is_kept = request.kept().iter().any(|name| name == service.name());
             let spec = is_kept.then(|| ServiceSpec::clone(&service.spec));
@@ -114,17 +101,84 @@ impl Trial {
             let added = trial.add_service(view, &call.name, name.clone(), spec, auth);
             added.map_err(|error| of("service", &name, error))?;
         }
-        for (taker, giver) in release::successions(view, &trial.parts) {
-            let is_taker = |it: &&mut PlannedChange| it.kind == "service" && it.name == taker;
-            for change in trial.changes.iter_mut().filter(is_taker) {
-                change
-                    .details
-                    .push(format!("starts after {giver} has stopped"));
-            }
+        let now = call.backend.now();
+        let replaced =
+            release::mark_replaced((view, &mut copy), &mut trial.parts, &trial.swaps, now);
+        for (name, why) in replaced
+            .iter()
+            .filter(|it| view.service_by_name(it.0).is_some())
+        {
+            trial.add_detail(name, format!("removed first, because {why}"));
         }
-        let warnings = release::review(copy, &trial.parts, call.backend.now(), &mut rand::random)?;
+        for (taker, giver) in release::successions(view, &trial.parts) {
+            trial.add_detail(&taker, format!("starts after {giver} has stopped"));
+        }
+        trial
+            .warnings
+            .extend(idle_traefik_labels(view, &trial.parts));
+        let warnings = release::review(copy, &trial.parts, now, &mut rand::random)?;
         trial.warnings.extend(warnings);
         Ok(trial)
+    }
+
+    fn add_detail(&mut self, service: &str, detail: String) {
+        let mut changes = self.changes.iter_mut();
+        if let Some(change) = changes.find(|it| it.kind == "service" && it.name == service) {
+            change.details.push(detail);
+            if change.action == "none" {
+                "update".clone_into(&mut change.action);
+            }
+        }
+    }
+
+    /// Adds what Compose would give the services, and what keeps their data.
+    fn complete(
+        &mut self,
+        call: &Call,
+        view: &Store,
+        (request, hints): Request<'_>,
+        wanted: &mut Wanted,
+    ) {
+        let given: BTreeMap<_, _> = (request.services().iter())
+            .map(|it| (it.spec().name(), it))
+            .collect();
+        let donors = |name: &str| given.get(name).map_or(&[][..], |it| it.volumes_from());
+        // A service lists the donors of its donors too, so these come before it.
+        let mut names: Vec<String> = wanted.keys().cloned().collect();
+        names.sort_by_key(|name| donors(name).len());
+        for name in names {
+            let Some((Some(mut spec), auth)) = wanted.remove(&name) else {
+                continue;
+            };
+            for text in donors(&name) {
+                let (donor, access) = text.split_once(':').unwrap_or((text, ""));
+                if let Some((Some(donor), _)) = wanted.get(donor) {
+                    release::inherit_volumes(&mut spec, donor, access == "ro");
+                }
+            }
+            // A restart by hand is no difference.
+            spec.task.force_update =
+                (view.service_by_name(&name)).map_or(0, |it| it.spec.task.force_update);
+            let own_volume = |task, target: &str| call.backend.own_volume(task, target);
+            let warnings = match hints.get(&name) {
+                Some(hints) => kept::complete(view, &mut spec, hints, &own_volume),
+                None => kept::restore(view, &mut spec, &own_volume),
+            };
+            if let Some(given) = given.get(name.as_str()) {
+                release::add_defaults(view, &mut spec, given.spec().task().restart.is_some());
+            }
+            let named = warnings
+                .iter()
+                .map(|text| format!("service {name}: {text}"));
+            self.warnings.extend(named);
+            let mounts = spec.task.container.mounts.iter();
+            let filled = mounts.filter(|it| {
+                it.labels()
+                    .is_some_and(|own| own.contains_key(PROJECT_PATH))
+            });
+            self.filled.extend(filled.map(|it| it.source.clone()));
+            wanted.insert(name, (Some(spec), auth));
+        }
     }
 
     /// Keeps the services with their data, and claims the volumes that nodes have already.
@@ -138,6 +192,7 @@ impl Trial {
         let mut survey = Survey {
             stack: call.name.clone(),
             external: request.external_volumes().iter().cloned().collect(),
+            filled: self.filled.clone(),
             here: call.backend.node_id(),
             answers: BTreeMap::new(),
         };
@@ -193,48 +248,6 @@ impl Trial {
         release::try_out(copy, &write, call.backend.now(), &mut rand::random)?;
         self.objects.push(write);
         Ok(())
-    }
-
-    async fn add_network(
-        &mut self,
-        call: &Call,
-        copy: &mut Store,
-        mut body: NetworkCreate,
-    ) -> Result<(), ApiError> {
-        let mut options = call.backend.network_options(body.driver());
-        options.extend(body.options.take().unwrap_or_default());
-        body.options = Some(options);
-        let spec = network::read(body)?;
-        let name = spec.annotations.name.clone();
-        if let Some(known) = copy.network_by_name(&name).map(|it| &it.spec) {
-            if (known.internal, &known.ipam.pools, &known.driver)
-                != (spec.internal, &spec.ipam.pools, &spec.driver)
-            {
-                self.warnings.push(format!(
-                    "network {name} exists with other settings, which it keeps"
-                ));
-            }
-            return Ok(());
-        }
-        if spec.scope == NetworkScope::Local {
-            return Err(ApiError::invalid(
-                "Scope: services need a network of the swarm",
-            ));
-        }
-        networks::check_new(call, &spec).await.map_err(|mut error| {
-            if error.status == http::StatusCode::CONFLICT {
-                error.message += "; if it is that of Compose, run `docker compose down`, after you have named the anonymous volumes that you need as external ones";
-            }
-            error
-        })?;
-        self.note("network", &name, "create", Vec::new());
-        self.write(
-            call,
-            copy,
-            Write::CreateNetwork {
-                spec: Box::new(spec),
-            },
-        )
     }
 
     /// Chooses the version of a secret or config. An earlier one with the same content serves again,
@@ -296,6 +309,7 @@ impl Trial {
         given: &ReleasedService,
     ) -> Result<ServiceSpec, ApiError> {
         let mut body = given.spec().clone();
+        networks::check_not_local(call, copy, &body)?;
         let has_host = service_networks::resolve_targets(&call.backend.local(), copy, &mut body)?;
         if let Some(container) = body.task.as_mut().and_then(|it| it.container.as_mut()) {
             let id = |kind, name: &str| {
@@ -363,6 +377,7 @@ impl Trial {
                 Step::Waiting
             },
             before: None,
+            is_replaced: false,
         }));
         Ok(())
     }
@@ -383,7 +398,13 @@ impl Trial {
         let data: Vec<_> = self
             .data
             .iter()
-            .map(|it| (&it.name, &it.fate, &it.node))
+            .map(|it| {
+                (
+                    &it.name,
+                    (!self.filled.contains(&it.name)).then_some(&it.fate),
+                    &it.node,
+                )
+            })
             .collect();
         let said = format!("{number} {:?} {data:?} {:?}", self.changes, self.seen(view));
         let has_changes = self.changes.iter().any(|it| it.action != "none");
@@ -398,6 +419,23 @@ impl Trial {
 }
 
 type Wanted = BTreeMap<String, (Option<ServiceSpec>, Option<RegistryAuth>)>;
+
+/// Warns of Traefik's labels that nothing reads.
+fn idle_traefik_labels(view: &Store, parts: &[Arc<Part>]) -> Option<String> {
+    let specs = || parts.iter().filter_map(|part| part.spec.as_ref());
+    let labelled = specs().find(|spec| traefik::has_labels(&spec.annotations.labels))?;
+    let mut all = specs().chain(view.services().map(|it| &it.spec));
+    let has_reader = view
+        .gateway_settings()
+        .is_ok_and(|it| it.traefik.reads_labels)
+        || all.any(|spec| spec.task.container.image.contains("traefik:"));
+    (!has_reader).then(|| {
+        format!(
+            "service {}: Traefik's labels have no effect; run Traefik, or set `traefik-labels: true` in the config wsw-gateway",
+            labelled.annotations.name
+        )
+    })
+}
 
 fn is_of(spec: &ServiceSpec, stack: &str) -> bool {
     spec.annotations

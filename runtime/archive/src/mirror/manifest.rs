@@ -2,13 +2,12 @@
 //!
 //! The next pass walks in the same order and reads it alongside, so it is never in memory.
 
-use super::{read_message, write_message};
+use super::{random, read_message, write_message};
 use serde::{Deserialize, Serialize};
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Seek};
 use std::path::Path;
-use wsw_archive::files;
 
 /// Keyed hash of a block.
 pub(super) type Tag = u128;
@@ -48,8 +47,11 @@ pub(super) struct Writer(BufWriter<File>);
 impl Writer {
     /// Creates a file without a name.
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
-        let path = files::temporary(directory);
-        let file = File::options()
+        let path = directory.join(format!(".new-wsw-{:x}", u128::from_le_bytes(random()?)));
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options
             .read(true)
             .write(true)
             .create_new(true)

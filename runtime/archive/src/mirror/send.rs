@@ -6,38 +6,37 @@
 //! the file system, and trusts only the files that were older than that.
 
 use super::manifest::{Reader, Record, Stamp, Tag, Writer};
-use super::{BLOCK, Change, MAX_DEPTH, Properties, TreeDigest, ZEROS, at, join, write_message};
+use super::{BLOCK, Change, DIRECTORY, Entry, MAX_DEPTH, Properties, REGULAR, SOCKET, TYPE};
+use super::{TreeDigest, ZEROS, at, join, random, write_message};
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use rustix::fs::{FileType, SeekFrom};
-use rustix::io::Errno;
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::fs::File;
-use std::io::{self, Write};
-use std::os::unix::fs::FileExt;
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
-use wsw_api::time::SECOND;
-use wsw_archive::{Node, Root};
+use std::time::SystemTime;
 
-/// File systems on which the first write to a clean page changes the ctime. On others each pass reads
-/// all files.
-const TRACK_WRITES: [u32; 3] = [
-    0x0000_ef53, // ext4
-    0x5846_5342, // XFS
-    0x9123_683e, // Btrfs
-];
+#[cfg(target_os = "linux")]
+type Native = crate::Node;
+#[cfg(not(target_os = "linux"))]
+type Native = super::portable::Found;
+
+/// Passes after the first one in which a source that nothing stops has to come to rest.
+const MAX_REPEATS: usize = 3;
 
 /// Kind of a pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::volumes) enum Pass {
+pub enum Pass {
     /// Files may change meanwhile.
     Live,
     /// Nothing writes any more. The receiver verifies its tree afterwards.
     Last,
+    /// The last one if it finds the source as the previous one did, and otherwise a live one.
+    LastIfUnchanged,
 }
 
 /// See the module's documentation.
-pub(in crate::volumes) struct Sender {
+pub struct Sender {
     source: PathBuf,
     /// Directory for the manifests.
     scratch: PathBuf,
@@ -45,59 +44,98 @@ pub(in crate::volumes) struct Sender {
     key: LessSafeKey,
     /// Bytes of files that all passes have sent.
     sent: u64,
+    /// Digest of the tree in the last pass.
+    digest: Vec<u8>,
 }
 
 impl Sender {
-    pub(in crate::volumes) fn new(source: &Path, scratch: &Path) -> io::Result<Self> {
-        let failed = |_| io::Error::other("there are no random numbers");
-        let key: [u8; 16] = ring::rand::generate(&ring::rand::SystemRandom::new())
-            .map_err(failed)?
-            .expose();
+    /// A source that is a regular file is sent as a directory with only this file.
+    pub fn new(source: &Path, scratch: &Path) -> io::Result<Self> {
+        let key = UnboundKey::new(&AES_128_GCM, &random::<16>()?).map_err(io::Error::other)?;
         let mut empty = Writer::new(scratch)?;
         empty.push(&Record::End)?;
         Ok(Self {
             source: source.to_owned(),
             scratch: scratch.to_owned(),
             manifest: empty.into_reader()?,
-            key: LessSafeKey::new(UnboundKey::new(&AES_128_GCM, &key).map_err(failed)?),
+            key: LessSafeKey::new(key),
             sent: 0,
+            digest: Vec::new(),
         })
+    }
+
+    /// Sends passes until two of them have found the same files. `answered` waits for the receiver's answer
+    /// to each pass but the last.
+    pub fn until_unchanged(
+        &mut self,
+        out: &mut impl Write,
+        answered: &mut dyn FnMut() -> io::Result<()>,
+        progress: &mut dyn FnMut(u64) -> io::Result<()>,
+    ) -> io::Result<()> {
+        self.pass(Pass::Live, out, progress)?;
+        for _ in 0..MAX_REPEATS {
+            answered()?;
+            if self.pass_over::<Native>(Pass::LastIfUnchanged, out, progress)? {
+                return Ok(());
+            }
+        }
+        answered()?;
+        Err(io::Error::other(
+            "its files keep changing; stop what writes to them",
+        ))
     }
 
     /// Sends the changes since the last pass. `progress` is called often, with the bytes sent so far;
     /// its error ends the pass.
-    pub(in crate::volumes) fn pass(
+    pub fn pass(
         &mut self,
         pass: Pass,
         out: &mut impl Write,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> io::Result<()> {
-        let top = Root::open(&self.source)?.find("")?;
-        let tracks_writes = TRACK_WRITES.contains(&(rustix::fs::fstatfs(&top.fd)?.f_type as u32));
+        self.pass_over::<Native>(pass, out, progress).map(drop)
+    }
+
+    /// Returns true if the pass was the last one.
+    pub(super) fn pass_over<E: Entry>(
+        &mut self,
+        pass: Pass,
+        out: &mut impl Write,
+        progress: &mut dyn FnMut(u64) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let (top, name) = (E::top(&self.source)?, self.source.file_name());
+        let name = CString::new(name.unwrap_or_default().as_encoded_bytes())?;
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         // A second earlier, because the kernel's clock for files is coarse.
-        let settled = (crate::clock::now().0 / SECOND).saturating_sub(1) as i64;
-        if pass == Pass::Live {
-            rustix::fs::syncfs(top.directory()?)?;
-        }
+        let settled = now.as_secs().saturating_sub(1) as i64;
         let mut walk = Walk {
             new: Writer::new(&self.scratch)?,
             sender: self,
             out,
             progress,
-            settled: tracks_writes.then_some(settled),
+            settled: top.tracks_writes(pass != Pass::Last)?.then_some(settled),
             links: HashMap::new(),
             digest: TreeDigest::new(),
+            has_new_content: false,
             block: vec![0; BLOCK],
         };
-        walk.directory(&top, b"", 0, true)?;
-        let Walk { new, digest, .. } = walk;
-        self.manifest = new.into_reader()?;
-        let end = match pass {
-            Pass::Live => Change::Pause,
-            Pass::Last => Change::Verify(digest.finish()),
+        let properties = top.properties()?;
+        match properties.mode & TYPE {
+            DIRECTORY => walk.directory(&top, properties, b"", 0, true)?,
+            REGULAR => walk.single_file(&top, properties, name)?,
+            _ => return Err(io::Error::other("it is no directory and no regular file")),
+        }
+        let (new, digest, has_new_content) = (walk.new, walk.digest.finish(), walk.has_new_content);
+        let is_unchanged = digest == self.digest && !has_new_content;
+        (self.manifest, self.digest) = (new.into_reader()?, digest);
+        progress(self.sent)?;
+        let is_last = pass == Pass::Last || (pass == Pass::LastIfUnchanged && is_unchanged);
+        let end = match is_last {
+            true => Change::Verify(self.digest.clone()),
+            false => Change::Pause,
         };
         write_message(out, &end)?;
-        out.flush()
+        out.flush().map(|()| is_last)
     }
 
     /// Hashes a block with GMAC, which is ten times as fast as SHA-256 on many CPUs. Nobody can make two
@@ -125,11 +163,13 @@ struct Walk<'w, W> {
     /// First path of each file with several names.
     links: HashMap<(u64, u64), Vec<u8>>,
     digest: TreeDigest,
+    has_new_content: bool,
     block: Vec<u8>,
 }
 
 impl<W: Write> Walk<'_, W> {
     fn send(&mut self, change: &Change) -> io::Result<()> {
+        self.has_new_content |= matches!(change, Change::Write { .. } | Change::Clear { .. });
         write_message(self.out, change)
     }
 
@@ -140,7 +180,8 @@ impl<W: Write> Walk<'_, W> {
     /// Sends the entries of a directory. With `is_known`, those of the last pass are next in the manifest.
     fn directory(
         &mut self,
-        node: &Node,
+        node: &impl Entry,
+        properties: Properties,
         path: &[u8],
         depth: usize,
         is_known: bool,
@@ -150,21 +191,21 @@ impl<W: Write> Walk<'_, W> {
                 "more than {MAX_DEPTH} directories within each other"
             )));
         }
-        let properties = Properties::of(node).map_err(|error| at(path, &error))?;
         self.digest.add(path, &properties)?;
-        let names = match node.names() {
-            Err(Errno::NOENT) => Vec::new(),
-            names => names.map_err(|error| at(path, &error.into()))?,
+        let names = match node.list() {
+            Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
+            names => names.map_err(|error| at(path, &error))?,
         };
         for name in names {
             (self.progress)(self.sender.sent)?;
             let path = join(path, &name);
-            let entry = match node.entry(&name) {
-                Err(Errno::NOENT) => continue,
-                entry => entry.map_err(|error| at(&path, &error.into()))?,
+            let found = node.child(&name);
+            let (own, entry) = match found.and_then(|it| Ok((it.properties()?, it))) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                found => found.map_err(|error| at(&path, &error))?,
             };
             // A socket is useless without its process.
-            if entry.kind() == FileType::Socket {
+            if own.mode & TYPE == SOCKET {
                 continue;
             }
             let old = if is_known {
@@ -172,8 +213,25 @@ impl<W: Write> Walk<'_, W> {
             } else {
                 None
             };
-            self.entry(&entry, name, &path, depth, old)?;
+            self.entry((&entry, own), name, &path, depth, old)?;
         }
+        self.leave(properties, is_known)
+    }
+
+    /// Sends a directory of root with one file.
+    fn single_file(&mut self, file: &impl Entry, own: Properties, name: CString) -> io::Result<()> {
+        let properties = Properties {
+            mode: DIRECTORY | 0o755,
+            modified: own.modified,
+            ..Properties::default()
+        };
+        self.digest.add(b"", &properties)?;
+        let (path, old) = (join(b"", &name), self.remove_before(Some(&name))?);
+        self.entry((file, own), name, &path, 0, old)?;
+        self.leave(properties, true)
+    }
+
+    fn leave(&mut self, properties: Properties, is_known: bool) -> io::Result<()> {
         if is_known {
             self.remove_before(None)?;
             self.old().take()?;
@@ -204,34 +262,30 @@ impl<W: Write> Walk<'_, W> {
         }
     }
 
-    fn entry(
+    fn entry<E: Entry>(
         &mut self,
-        node: &Node,
+        (node, properties): (&E, Properties),
         name: CString,
         path: &[u8],
         depth: usize,
         old: Option<Record>,
     ) -> io::Result<()> {
-        if node.is_directory() {
+        if properties.mode & TYPE == DIRECTORY {
             let is_known = matches!(old, Some(Record::Directory(_)));
             self.take_old(old.as_ref(), is_known)?;
             self.new.push(&Record::Directory(name.clone()))?;
             self.send(&Change::Enter(name))?;
-            return self.directory(node, path, depth + 1, is_known);
+            return self.directory(node, properties, path, depth + 1, is_known);
         }
-        let properties = Properties::of(node).map_err(|error| at(path, &error))?;
         self.digest.add(path, &properties)?;
-        let status = &node.status;
-        let file = (status.st_dev, status.st_ino);
-        let first = self
-            .links
-            .get(&file)
-            .filter(|_| status.st_nlink > 1)
-            .cloned();
-        if first.is_none() && status.st_nlink > 1 {
+        let identity = node.identity();
+        let (file, changed) = (identity.file, identity.changed);
+        let first = self.links.get(&file).filter(|_| identity.has_other_names);
+        let first = first.cloned();
+        if first.is_none() && identity.has_other_names {
             self.links.insert(file, path.to_vec());
         }
-        if first.is_some() || node.kind() != FileType::RegularFile {
+        if first.is_some() || properties.mode & TYPE != REGULAR {
             self.take_old(old.as_ref(), false)?;
             self.new.push(&Record::Other(name.clone()))?;
             return self.send(&match first {
@@ -239,7 +293,6 @@ impl<W: Write> Walk<'_, W> {
                 None => Change::Special(name, properties),
             });
         }
-        let changed: (i64, u32) = (status.st_ctime as _, status.st_ctime_nsec as _);
         let is_settled = self.settled.is_some_and(|settled| changed.0 < settled);
         let stamp = Stamp {
             file,
@@ -256,12 +309,12 @@ impl<W: Write> Walk<'_, W> {
                 self.new.push(&block)?;
             }
         } else {
-            let content = node.read().map_err(|error| at(path, &error.into()))?;
+            let content = node.content().map_err(|error| at(path, &error))?;
             self.send(&Change::Open {
                 name,
                 is_new: known.is_none(),
             })?;
-            self.blocks(&content, properties.size, known.is_some())?;
+            self.blocks::<E>(&content, properties.size, known.is_some())?;
             self.send(&Change::Close(properties))?;
         }
         self.new.push(&Record::End)
@@ -269,9 +322,9 @@ impl<W: Write> Walk<'_, W> {
 
     /// Sends the blocks of a file that differ. With `is_known`, those of the last pass are next in the
     /// manifest.
-    fn blocks(&mut self, file: &File, size: u64, is_known: bool) -> io::Result<()> {
+    fn blocks<E: Entry>(&mut self, file: &File, size: u64, is_known: bool) -> io::Result<()> {
         let mut from = 0;
-        while let Some(offset) = next_data(file, from)?.filter(|offset| *offset < size) {
+        while let Some(offset) = E::next_data(file, from)?.filter(|offset| *offset < size) {
             (self.progress)(self.sender.sent)?;
             from = offset + BLOCK as u64;
             let length = (size - offset).min(BLOCK as u64) as usize;
@@ -313,19 +366,11 @@ impl<W: Write> Walk<'_, W> {
     }
 }
 
-/// Offset of the first block at or after `from` that is not a hole.
-fn next_data(file: &File, from: u64) -> io::Result<Option<u64>> {
-    match rustix::fs::seek(file, SeekFrom::Data(from as _)) {
-        Ok(offset) => Ok(Some(offset - offset % BLOCK as u64)),
-        Err(Errno::NXIO) => Ok(None),
-        Err(error) => Err(error.into()),
-    }
-}
-
 /// Reads a block. What a file has lost meanwhile reads as zeros: the next pass corrects it.
-fn read_block(file: &File, offset: u64, block: &mut [u8]) -> io::Result<()> {
-    match file.read_exact_at(block, offset) {
-        Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
+fn read_block(mut file: &File, offset: u64, block: &mut [u8]) -> io::Result<()> {
+    file.seek(SeekFrom::Start(offset))?;
+    match file.read_exact(block) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => {
             block.fill(0);
             Ok(())
         }

@@ -2,9 +2,10 @@
 //!
 //! Invariant: every name is one component below an open directory, and no symbolic link is followed.
 
-use super::{
-    BLOCK, Change, MAX_DEPTH, Properties, TreeDigest, ZEROS, at, is_copied, join, read_message,
-};
+use super::linux::is_copied;
+use super::{BLOCK, Change, MAX_DEPTH, Properties, TreeDigest, ZEROS};
+use super::{at, join, out_of_order, read_message};
+use crate::{Child, Node, Root, proc_path};
 use rustix::fs::{Advice, FallocateFlags, FileType, Mode};
 use rustix::io::Errno;
 use std::ffi::CString;
@@ -14,13 +15,12 @@ use std::num::NonZeroU64;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use wsw_archive::{Child, Node, Root, proc_path};
 
 /// Bytes of a file that go to the disk together.
 const WRITE_BACK: u64 = 4 << 20;
 
 /// See the module's documentation.
-pub(in crate::volumes) struct Receiver {
+pub struct Receiver {
     root: Root,
     /// Open directories with their paths, the top first. Empty between two passes.
     directories: Vec<(OwnedFd, Vec<u8>)>,
@@ -30,12 +30,8 @@ pub(in crate::volumes) struct Receiver {
     block: Vec<u8>,
 }
 
-fn out_of_order() -> io::Error {
-    io::Error::other("the changes are out of order")
-}
-
 impl Receiver {
-    pub(in crate::volumes) fn new(directory: &Path) -> io::Result<Self> {
+    pub fn new(directory: &Path) -> io::Result<Self> {
         Ok(Self {
             root: Root::open(directory)?.without_symlinks().without_mounts(),
             directories: Vec::new(),
@@ -47,7 +43,7 @@ impl Receiver {
 
     /// Applies all passes, and calls `answer` after each but the last. On success the directory equals
     /// the source, and is synced.
-    pub(in crate::volumes) fn run(
+    pub fn run(
         mut self,
         input: &mut impl Read,
         answer: &mut dyn FnMut() -> io::Result<()>,
@@ -56,6 +52,7 @@ impl Receiver {
             match read_message(input)? {
                 Change::Pause => answer()?,
                 Change::Verify(expected) => return self.verify(&expected),
+                Change::Abort(why) => return Err(io::Error::other(why)),
                 change => self
                     .apply(change, input)
                     .map_err(|error| at(&self.path, &error))?,
@@ -127,7 +124,7 @@ impl Receiver {
                     .root
                     .hard_link(&path, &Child::new(parent, name.as_bytes())?)?)
             }
-            Change::Pause | Change::Verify(_) => Err(out_of_order()),
+            Change::Pause | Change::Verify(_) | Change::Abort(_) => Err(out_of_order()),
         }
     }
 
@@ -210,7 +207,7 @@ fn clear(file: &File, offset: u64) -> io::Result<()> {
 
 /// Also removes the attributes from an earlier pass, and the ACLs that the file has inherited.
 fn set_properties(file: &OwnedFd, properties: &Properties) -> io::Result<()> {
-    for (name, _) in wsw_archive::attributes(file, is_copied)? {
+    for (name, _) in crate::attributes(file, is_copied)? {
         rustix::fs::fremovexattr(file, name)?;
     }
     Ok(properties.metadata().apply(file)?)

@@ -1,11 +1,12 @@
 //! Tests of the mirror: kinds of files, changes between passes, and hostile senders.
 
 use super::*;
+use crate::Root;
+use rustix::fs::FileType;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use wsw_archive::Root;
 use wsw_test_support::corrupt::{Mutator, cases};
 
 /// A directory with `source` and `copy`.
@@ -209,15 +210,14 @@ fn receiver_stays_in_its_directory() {
         changes
             .iter()
             .for_each(|change| write_message(&mut stream, change).unwrap());
-        let error = Receiver::new(&copy)
-            .unwrap()
-            .run(&mut &stream[..], &mut || Ok(()))
-            .unwrap_err();
-        assert_ne!(
-            error.kind(),
-            io::ErrorKind::UnexpectedEof,
-            "{changes:?} was applied"
-        );
+        for result in both_receivers(&copy, &stream) {
+            let kind = result.unwrap_err().kind();
+            assert_ne!(
+                kind,
+                io::ErrorKind::UnexpectedEof,
+                "{changes:?} was applied"
+            );
+        }
     }
     assert_eq!(listing(&source), before);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2);
@@ -239,11 +239,66 @@ fn corrupted_streams_cause_no_panic() {
         fs::create_dir(&copy).unwrap();
         // Without its end a stream is never accepted, and never waits for a sync.
         let stream = random.mutant(&valid[..valid.len() * 2 / 3]);
-        assert!(
-            Receiver::new(&copy)
-                .unwrap()
-                .run(&mut &stream[..], &mut || Ok(()))
-                .is_err()
-        );
+        assert!(both_receivers(&copy, &stream).iter().all(Result::is_err));
     }
+}
+
+fn both_receivers(copy: &Path, stream: &[u8]) -> [io::Result<()>; 2] {
+    [
+        Receiver::new(copy).and_then(|it| it.run(&mut &*stream, &mut || Ok(()))),
+        portable::Receiver::new(copy).run(&mut &*stream, &mut || Ok(())),
+    ]
+}
+
+#[test]
+fn portable_sides_keep_the_content_after_random_changes() {
+    wsw_test_support::require!(wsw_test_support::prerequisites::Prerequisite::Root);
+    // Without times and the number of names.
+    let content = |top: &Path| {
+        let short = |text: String| {
+            let words: Vec<&str> = text.split(' ').collect();
+            format!("{} {}", words[0], words[words.len() - 1])
+        };
+        Vec::from_iter((listing(top).into_iter()).map(|(path, text)| (path, short(text))))
+    };
+    let mut random = Mutator::new(32);
+    for case in cases(15) {
+        let (dir, source, copy) = directories();
+        let mut senders = [(); 2].map(|()| Sender::new(&source, dir.path()).unwrap());
+        let (mut portable, mut native) = (Vec::new(), Vec::new());
+        for pass in [Pass::Live, Pass::Last] {
+            (0..40).for_each(|_| change_randomly(&source, &mut random));
+            let sent =
+                senders[0].pass_over::<portable::Found>(pass, &mut portable, &mut |_| Ok(()));
+            sent.unwrap();
+            senders[1].pass(pass, &mut native, &mut |_| Ok(())).unwrap();
+        }
+        receive(&copy, &mut &portable[..], &mut || Ok(())).unwrap();
+        assert_eq!(content(&copy), content(&source), "case {case}");
+        let second = dir.path().join("second");
+        fs::create_dir(&second).unwrap();
+        let received = portable::Receiver::new(&second).run(&mut &native[..], &mut || Ok(()));
+        received.unwrap();
+        assert_eq!(content(&second), content(&source), "case {case}");
+    }
+}
+
+#[test]
+fn copy_is_complete_only_when_the_source_rests() {
+    let (dir, source, copy) = directories();
+    let file = source.join("table");
+    let send = |writes: usize| {
+        let (mut stream, mut left) = (Vec::new(), 0..writes);
+        fs::write(&file, "first").unwrap();
+        // The size stays, and so may the second of the change.
+        let mut write = || (left.next()).map_or(Ok(()), |it| fs::write(&file, format!("row {it}")));
+        let mut sender = Sender::new(&file, dir.path()).unwrap();
+        let sent = sender.until_unchanged(&mut stream, &mut write, &mut |_| Ok(()));
+        sent.map(|()| stream)
+    };
+    let error = send(10).unwrap_err().to_string();
+    assert!(error.contains("keep changing"), "{error}");
+    let stream = send(2).unwrap();
+    receive(&copy, &mut &stream[..], &mut || Ok(())).unwrap();
+    assert_eq!(fs::read(copy.join("table")).unwrap(), b"row 1");
 }

@@ -9,22 +9,29 @@
 //! modes, times, extended attributes, hard links and holes. Memory does not grow with the bytes of the
 //! files. The receiver writes nothing outside of its directory, whatever it is sent.
 
+mod exchange;
+#[cfg(target_os = "linux")]
+mod linux;
 mod manifest;
+mod portable;
+#[cfg(target_os = "linux")]
 mod receive;
 mod send;
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests;
 
-pub(super) use receive::Receiver;
-pub(super) use send::{Pass, Sender};
+pub use exchange::{Observer, Reply, download, into_empty, receive, supervise, upload};
+#[cfg(target_os = "linux")]
+pub use receive::Receiver;
+pub use send::{Pass, Sender};
 
 use ring::digest::{Context, SHA256};
-use rustix::fs::{FileType, Timespec};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::ffi::CString;
+use std::ffi::{CStr, CString};
+use std::fs::File;
 use std::io::{self, Read, Write};
-use wsw_archive::{Metadata, Node};
+use std::path::Path;
 
 /// Unit in which files are compared and sent. One of zeros becomes a hole.
 const BLOCK: usize = 64 << 10;
@@ -33,6 +40,12 @@ const MAX_DEPTH: usize = 256;
 /// Size limit of a message without its block: the attributes of a file, or the labels of a volume, at
 /// two bytes for each of theirs.
 const MAX_MESSAGE: usize = 4 << 20;
+
+/// The type of a file within its mode, and some of its values.
+const TYPE: u32 = 0o170_000;
+const DIRECTORY: u32 = 0o040_000;
+const REGULAR: u32 = 0o100_000;
+const SOCKET: u32 = 0o140_000;
 
 static ZEROS: [u8; BLOCK] = [0; BLOCK];
 
@@ -71,10 +84,12 @@ enum Change {
     Pause,
     /// Ends the stream. The receiver compares its tree with this digest.
     Verify(Vec<u8>),
+    /// Ends the stream of an export with the sender's error.
+    Abort(String),
 }
 
 /// Everything about a file besides its name and content.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Properties {
     /// Type and permissions.
     mode: u32,
@@ -89,49 +104,42 @@ struct Properties {
     attributes: Vec<(String, Vec<u8>)>,
 }
 
-/// The label of SELinux belongs to the node.
-fn is_copied(attribute: &str) -> bool {
-    attribute != "security.selinux"
+/// A file of the source, as a system shows it.
+trait Entry: Sized {
+    /// Opens the top of a source. Only here a symbolic link is followed.
+    fn top(path: &Path) -> io::Result<Self>;
+    fn properties(&self) -> io::Result<Properties>;
+    fn identity(&self) -> Identity;
+    /// Names in a directory, sorted by their bytes.
+    fn list(&self) -> io::Result<Vec<CString>>;
+    fn child(&self, name: &CStr) -> io::Result<Self>;
+    fn content(&self) -> io::Result<File>;
+    /// Returns true if the first write to a clean page changes the ctime of a file here. With `cleans`
+    /// all pages are written first.
+    fn tracks_writes(&self, cleans: bool) -> io::Result<bool>;
+    /// Offset of the first block at or after `from` that is not a hole.
+    fn next_data(file: &File, from: u64) -> io::Result<Option<u64>>;
 }
 
-impl Properties {
-    fn of(node: &Node) -> io::Result<Self> {
-        let (status, kind) = (&node.status, node.kind());
-        let has_attributes = matches!(kind, FileType::RegularFile | FileType::Directory);
-        let device = status.st_rdev;
-        Ok(Self {
-            mode: status.st_mode,
-            owner: (status.st_uid, status.st_gid),
-            modified: (status.st_mtime as _, status.st_mtime_nsec as _),
-            size: if kind == FileType::RegularFile {
-                status.st_size as _
-            } else {
-                0
-            },
-            device: (rustix::fs::major(device), rustix::fs::minor(device)),
-            link_target: (kind == FileType::Symlink)
-                .then(|| node.link_target())
-                .transpose()?,
-            attributes: if has_attributes {
-                wsw_archive::attributes(&node.fd, is_copied)?
-            } else {
-                Vec::new()
-            },
-        })
-    }
+/// What tells a file from others, and from its earlier state.
+#[derive(Default)]
+struct Identity {
+    /// Device and inode.
+    file: (u64, u64),
+    has_other_names: bool,
+    /// Its ctime in seconds and nanoseconds.
+    changed: (i64, u32),
+}
 
-    fn metadata(&self) -> Metadata {
-        let metadata = Metadata {
-            owner: Some(self.owner),
-            mode: Some(self.mode),
-            modified: Some(Timespec {
-                tv_sec: self.modified.0,
-                tv_nsec: self.modified.1 as _,
-            }),
-            ..Metadata::default()
-        };
-        metadata.with_attributes(self.attributes.iter().cloned())
-    }
+fn out_of_order() -> io::Error {
+    io::Error::other("the changes are out of order")
+}
+
+fn random<const N: usize>() -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    let filled = ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut bytes);
+    filled.map_err(|_| io::Error::other("there are no random numbers"))?;
+    Ok(bytes)
 }
 
 /// Digest of the names and properties in a tree, in the order of a walk.
@@ -172,8 +180,13 @@ fn join(directory: &[u8], name: &CString) -> Vec<u8> {
     [directory, separator, name.as_bytes()].concat()
 }
 
+/// Tells the receiver why the stream ends.
+pub fn abort(out: &mut impl Write, error: &io::Error) -> io::Result<()> {
+    write_message(out, &Change::Abort(error.to_string())).and_then(|()| out.flush())
+}
+
 /// Writes a message behind its length.
-pub(super) fn write_message(out: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
+pub fn write_message(out: &mut impl Write, message: &impl Serialize) -> io::Result<()> {
     let bytes = rmp_serde::to_vec(message).map_err(io::Error::other)?;
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     out.write_all(&length.to_le_bytes())?;
@@ -181,7 +194,7 @@ pub(super) fn write_message(out: &mut impl Write, message: &impl Serialize) -> i
 }
 
 /// Reads what [`write_message`] wrote.
-pub(super) fn read_message<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
+pub fn read_message<T: DeserializeOwned>(input: &mut impl Read) -> io::Result<T> {
     let mut length = [0; 4];
     input.read_exact(&mut length)?;
     let length = u32::from_le_bytes(length) as usize;

@@ -1,0 +1,87 @@
+//! [Hooks](wsw_api::hooks) of a task: commands after its start and before its stop.
+//!
+//! Invariants: a task counts as running only after its hooks have succeeded, which may take any time. Those
+//! before a stop get one grace period, and cannot prevent the stop.
+
+use super::{Run, changed};
+use crate::board::Board;
+use crate::health;
+use crate::step::Event;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+use wsw_api::exec::Command;
+use wsw_api::health::State;
+use wsw_api::hooks::{self, POST_START, PRE_STOP};
+use wsw_api::{TaskId, TaskState};
+
+/// Characters of a failed hook's output in the status of its task.
+const SHOWN_OUTPUT: usize = 200;
+
+/// Runs the commands one after the other, until one fails.
+async fn run(board: Arc<Board>, task: TaskId, commands: Vec<Command>) -> Result<(), String> {
+    for (number, command) in (1..).zip(commands) {
+        let (code, output) = health::run(&board, task, command, Duration::MAX).await;
+        if code != 0 {
+            let last = output.trim_end().lines().last().unwrap_or_default();
+            return Err(format!(
+                "hook {number} exited with {code}: {last:.SHOWN_OUTPUT$}"
+            ));
+        }
+    }
+    Ok(())
+}
+
+impl Run {
+    /// The leader has checked the label.
+    fn commands(&self, label: &str) -> Vec<Command> {
+        hooks::parse(&self.driver.template.spec.container.labels, label).unwrap_or_default()
+    }
+
+    /// Begins what follows the start of the process: its hooks, then its health check.
+    pub(super) fn after_start(&mut self) {
+        let commands = self.commands(POST_START);
+        if commands.is_empty() || self.facts.state == TaskState::Running {
+            return self.start_health_check();
+        }
+        self.facts.health = State::Starting;
+        let hooks = run(Arc::clone(&self.driver.board), self.driver.task, commands);
+        self.hooks = Some(AbortOnDropHandle::new(tokio::spawn(hooks)));
+    }
+
+    pub(super) fn after_hooks(&mut self, result: Result<(), String>) -> Event {
+        self.hooks = None;
+        match result {
+            Ok(()) => {
+                self.facts.health = State::Healthy;
+                self.start_health_check();
+            }
+            Err(why) => {
+                self.facts.health = State::Unhealthy;
+                self.hook_failure = Some(format!("post_start {why}"));
+            }
+        }
+        Event::Recheck
+    }
+
+    /// Runs the hooks before a stop. Returns false when the task has to be killed meanwhile.
+    pub(super) async fn before_stop(&mut self) -> bool {
+        let (task, commands) = (self.driver.task, self.commands(PRE_STOP));
+        let hooks = run(Arc::clone(&self.driver.board), task, commands);
+        let mut hooks = Box::pin(tokio::time::timeout(self.driver.grace, hooks));
+        let result = loop {
+            tokio::select! {
+                result = &mut hooks => break result,
+                () = changed(&mut self.driver.target) => {
+                    if self.driver.target.borrow().kill {
+                        return false;
+                    }
+                }
+            }
+        };
+        if let Err(why) = result.unwrap_or_else(|_| Err("they outlast the grace period".into())) {
+            tracing::warn!(%task, why, "the hooks before the stop of a task have failed");
+        }
+        true
+    }
+}
