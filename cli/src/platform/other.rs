@@ -87,9 +87,21 @@ pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {
     file.set_permissions(before.permissions())
 }
 
-/// Files have no such permission here; docker takes all as executable.
-pub fn is_executable(_: &Metadata) -> bool {
-    true
+pub fn owner(_: &Metadata) -> Option<(u32, u32)> {
+    None
+}
+
+/// Files have no such permissions here; docker takes all as executable.
+pub fn permissions(_: &Metadata) -> u32 {
+    0o755
+}
+
+pub fn user() -> u32 {
+    0
+}
+
+pub fn is_root_on_linux() -> bool {
+    false
 }
 
 pub fn special_file(_: FileType) -> &'static str {

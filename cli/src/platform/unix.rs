@@ -154,8 +154,23 @@ pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {
     file.set_permissions(before.permissions())
 }
 
-pub fn is_executable(status: &Metadata) -> bool {
-    status.mode() & 0o100 != 0
+/// Returns the user and group that a file has in a container. Elsewhere than on Linux, Docker's virtual
+/// machine hides them.
+pub fn owner(status: &Metadata) -> Option<(u32, u32)> {
+    cfg!(target_os = "linux").then(|| (status.uid(), status.gid()))
+}
+
+pub fn permissions(status: &Metadata) -> u32 {
+    status.mode() & 0o777
+}
+
+/// Returns the user of this process.
+pub fn user() -> u32 {
+    rustix::process::geteuid().as_raw()
+}
+
+pub fn is_root_on_linux() -> bool {
+    cfg!(target_os = "linux") && user() == 0
 }
 
 /// Names the type of a file that is neither regular, nor a directory, nor a link.

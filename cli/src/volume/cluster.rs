@@ -11,6 +11,7 @@ use crate::{
     output,
     template::Val,
 };
+use std::collections::BTreeSet;
 use wsw_engine_types::{human_size::human_size, volume::ClusterVolume};
 
 const COLUMNS: table::Columns = table::Columns {
@@ -29,18 +30,28 @@ const COLUMNS: table::Columns = table::Columns {
     raw: "name: {{.Name}}\nnode: {{.Node}}\n",
 };
 
-pub(super) fn path(name: &str) -> String {
+pub fn path(name: &str) -> String {
     format!("/wsw/volumes/{}", escape(name))
+}
+
+async fn list(session: &Session, query: &[(&str, String)]) -> Result<Vec<ClusterVolume>, Error> {
+    match session.client.get("/wsw/volumes", query).await {
+        // An earlier version, which claims no volumes.
+        Err(error) if error.is_not_found() => Ok(Vec::new()),
+        answer => answer,
+    }
+}
+
+/// Returns the names of the claimed volumes.
+pub async fn claimed(session: &Session) -> Result<BTreeSet<String>, Error> {
+    let all = list(session, &[]).await?.into_iter();
+    Ok(all.filter(|it| !it.is_stray).map(|it| it.name).collect())
 }
 
 /// Runs `volume ls --cluster`.
 pub async fn ls(session: Session, matches: Matches) -> Result<(), Error> {
     let query = filter_query(&matches.filters());
-    let mut volumes: Vec<ClusterVolume> = match session.client.get("/wsw/volumes", &query).await {
-        // An earlier version, which claims no volumes.
-        Err(error) if error.is_not_found() => Vec::new(),
-        answer => answer?,
-    };
+    let mut volumes = list(&session, &query).await?;
     volumes.sort_by(|a, b| natural::compare(&a.name, &b.name));
     if matches.on("quiet") {
         volumes.dedup_by(|a, b| a.name == b.name);

@@ -55,6 +55,22 @@ pub const VOLUME: &[Command] = &[
     )
     .flags(&[flags::CREATE]),
     Command::leaf(
+        "export",
+        "[OPTIONS] VOLUME [NODE:]DIRECTORY",
+        "Copy the files of a volume to a new or empty directory",
+        Arity::Exact(2),
+        go!(super::transfer::export),
+    )
+    .flags(&[flags::TRANSFER]),
+    Command::leaf(
+        "import",
+        "[OPTIONS] VOLUME [NODE:]DIRECTORY",
+        "Fill a volume with the files of a directory",
+        Arity::Exact(2),
+        go!(super::transfer::import),
+    )
+    .flags(&[flags::IMPORT, flags::TRANSFER]),
+    Command::leaf(
         "inspect",
         "[OPTIONS] VOLUME [VOLUME...]",
         "Display detailed information on one or more volumes",

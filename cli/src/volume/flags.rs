@@ -112,3 +112,17 @@ pub const PRUNE: &[Flag] = &[
     ),
     Flag::boolean("force", "Do not prompt for confirmation").short('f'),
 ];
+pub const IMPORT: &[Flag] =
+    &[Flag::boolean("force", "Replace the files that the volume has").short('f')];
+pub const TRANSFER: &[Flag] = &[
+    Flag::string(
+        "node",
+        "Node of a volume without a claim (default: the daemon's)",
+    ),
+    Flag::boolean("quiet", "Suppress progress output").short('q'),
+    Flag::string(
+        "stop",
+        "Run this shell command after the first pass, to stop what writes to the files",
+    ),
+    Flag::boolean("wait", "Wait for Enter after the first pass"),
+];

@@ -1,13 +1,15 @@
 //! `wsw volume`.
 
 mod backups;
-mod cluster;
+pub mod cluster;
 pub mod commands;
+pub mod contents;
 mod create;
 pub mod flags;
 mod ls;
 mod moving;
 mod prune;
+pub mod transfer;
 
 pub use backups::{back_up, back_up_since, outcome, recover, restore, snapshots};
 pub use cluster::{claim, release};
