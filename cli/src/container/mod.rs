@@ -3,7 +3,7 @@
 
 mod act;
 mod attach;
-mod attached;
+pub mod attached;
 pub mod commands;
 mod cp;
 pub mod create;

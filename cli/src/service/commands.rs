@@ -18,6 +18,19 @@ const DETACH: Flag = Flag::boolean(
 )
 .short('d');
 const QUIET_PROGRESS: Flag = Flag::boolean("quiet", "Suppress progress output").short('q');
+const RUN: &[Flag] = &[
+    Flag::string("entrypoint", "Overwrite the ENTRYPOINT of the service"),
+    Flag::list("env", "Set environment variables").short('e'),
+    Flag::list("env-file", "Read in a file of environment variables"),
+    Flag::boolean("interactive", "Pass STDIN to the command").short('i'),
+    Flag::boolean("tty", "Allocate a pseudo-TTY").short('t'),
+    Flag::string(
+        "user",
+        "Username or UID (format: \"<name|uid>[:<group|gid>]\")",
+    )
+    .short('u'),
+    Flag::string("workdir", "Working directory inside the container").short('w'),
+];
 const LOGS: &[Flag] = &[
     Flag::boolean("details", "Show extra details provided to logs"),
     Flag::boolean("follow", "Follow log output").short('f'),
@@ -111,6 +124,15 @@ pub const SERVICE: &[Command] = &[
         go!(super::rollback::run),
     )
     .flags(&[&[DETACH, QUIET_PROGRESS]]),
+    Command::leaf(
+        "run",
+        "[OPTIONS] SERVICE [COMMAND] [ARG...]",
+        "Run a command in a new task with the settings of a service",
+        Arity::AtLeast(1),
+        go!(super::run::run),
+    )
+    .flags(&[RUN])
+    .rest_is_command(),
     Command::leaf(
         "scale",
         "SERVICE=REPLICAS [SERVICE=REPLICAS...]",

@@ -1,14 +1,25 @@
 //! `service restart`, `stop` and `start`.
 
+use std::time::Duration;
+
 use serde_json::json;
 use wsw_api::service_labels::STOPPED;
-use wsw_engine_types::service::Service;
+use wsw_engine_types::{node::Node, service::Service, task::Task};
 
 use super::{
     progress::{self, WaitUntil},
     scale,
 };
-use crate::{Session, args::Matches, client::escape, errors::Error, json::Editable, output};
+use crate::{
+    Session,
+    args::Matches,
+    client::{escape, filters},
+    errors::Error,
+    json::Editable,
+    output,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Replaces all tasks, by the service's settings for updates.
 pub async fn restart(session: Session, matches: Matches) -> Result<(), Error> {
@@ -20,11 +31,33 @@ pub async fn restart(session: Session, matches: Matches) -> Result<(), Error> {
     .await
 }
 
+/// Returns when the tasks have exited, since the next command may be about their files.
 pub async fn stop(session: Session, matches: Matches) -> Result<(), Error> {
     change(&session, &matches, |service| {
         service.spec["Labels"][STOPPED] = "true".into()
     })
-    .await
+    .await?;
+    for name in matches.args.iter().filter(|_| !matches.on("detach")) {
+        while is_stopping(&session, name).await? {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    Ok(())
+}
+
+/// A task on a node that is down does not count: nothing will be heard of it.
+async fn is_stopping(session: &Session, service: &str) -> Result<bool, Error> {
+    let query = [("filters", filters([("service", service)]))];
+    let mut tasks: Vec<Task> = session.client.get("/tasks", &query).await?;
+    tasks.retain(|it| {
+        ["starting", "running"].contains(&it.status().state()) && it.desired() != "running"
+    });
+    let nodes: Vec<Node> = match tasks.is_empty() {
+        true => Vec::new(),
+        false => session.client.get("/nodes", &[]).await?,
+    };
+    let mut ready = nodes.iter().filter(|it| it.status().state() == "ready");
+    Ok(ready.any(|node| tasks.iter().any(|task| task.node() == node.id())))
 }
 
 pub async fn start(session: Session, matches: Matches) -> Result<(), Error> {

@@ -14,6 +14,7 @@ pub mod progress;
 pub mod ps;
 pub mod rm;
 pub mod rollback;
+pub mod run;
 pub mod running;
 pub mod scale;
 pub mod stats;
