@@ -15,6 +15,7 @@ mod emit;
 mod env;
 pub mod fields;
 mod interpolate;
+mod lenient;
 mod merge;
 mod objects;
 mod order;

@@ -71,7 +71,7 @@ fn documents(text: &str, is_project: bool) -> Result<Vec<Map<String, Value>>, St
         ..Builder::default()
     };
     let mut all = Vec::new();
-    for event in Parser::new_from_str(text) {
+    for event in Parser::new_from_str(&super::lenient::repaired(text)) {
         let (event, span) = event.map_err(|error| {
             // Removes the parser's own context ("while …") from the message.
             let why = error
