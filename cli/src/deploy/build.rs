@@ -21,8 +21,9 @@ use wsw_archive::delta::Encoder;
 use wsw_engine_types::{image::Distribution, node::Node};
 
 use super::{
+    files_image::{self, Counted},
     plan::plain,
-    translate::{Build, MOUNTED, Source, Stack},
+    translate::{Build, Source, Stack},
 };
 use crate::{
     Session,
@@ -52,7 +53,7 @@ pub(super) async fn all(
     matches: &Matches,
     stack: &mut Stack,
 ) -> Result<(), Error> {
-    if stack.builds.is_empty() {
+    if stack.builds.is_empty() && stack.never_pulled.is_empty() {
         return Ok(());
     }
     let is_dry = matches.on("dry-run");
@@ -62,7 +63,8 @@ pub(super) async fn all(
         platforms: platforms(&session.client.get::<Vec<Node>>("/nodes", &[]).await?),
         display: RefCell::new(Display::new(false)),
     };
-    if is_dry {
+    let waves = waves(&stack.builds)?;
+    if is_dry && !waves.is_empty() {
         let names: Vec<&str> = stack
             .builds
             .iter()
@@ -72,8 +74,9 @@ pub(super) async fn all(
             "Not built in a dry run, so changes of their files are not shown: {}",
             names.join(", ")
         ))?;
-    } else {
-        let builds = stream::iter(&stack.builds).map(|build| builder.build(build));
+    }
+    for wave in waves.into_iter().filter(|_| !is_dry) {
+        let builds = stream::iter(wave).map(|build| builder.build(build));
         builds
             .buffer_unordered(PARALLEL)
             .try_collect::<()>()
@@ -112,13 +115,46 @@ pub(super) async fn all(
                 };
             }
         }
+        let image = container.image().to_owned();
         service.unbuilt = Some(is_built && is_dry);
-        if is_built && !is_dry {
-            let image = container.image().to_owned();
-            container.image = Some(format!("{image}@{}", digest(session, &image).await?));
+        if (is_built && !is_dry) || (!is_built && stack.never_pulled.contains(&image)) {
+            match digest(session, &image).await {
+                Ok(_) if image.contains('@') => {}
+                Ok(digest) => container.image = Some(format!("{image}@{digest}")),
+                Err(error) if error.is_not_found() => {
+                    let why = format!(
+                        "pull_policy is never, and the daemon lacks {image}; add it with wsw load"
+                    );
+                    is_dry.then_some(()).ok_or_else(|| Error::plain(&why))?;
+                    super::release::warn(&[why]);
+                    service.unbuilt = Some(true);
+                }
+                Err(error) => return Err(error),
+            }
         }
     }
     Ok(())
+}
+
+/// Groups the builds so that each comes after those of its further contexts.
+fn waves(builds: &[Build]) -> Result<Vec<Vec<&Build>>, Error> {
+    let (mut waves, mut left) = (Vec::new(), Vec::from_iter(builds));
+    while let Some(first) = left.first() {
+        let is_ready = |build: &&Build| {
+            let mut unbuilt = left.iter().flat_map(|other| &other.images);
+            !unbuilt.any(|image| build.contexts.values().any(|it| it == image))
+        };
+        let (ready, waiting): (Vec<_>, _) = left.iter().copied().partition(is_ready);
+        if ready.is_empty() {
+            return Err(Error::Plain(format!(
+                "services.{}.build.additional_contexts: the builds need each other",
+                first.name
+            )));
+        }
+        waves.push(ready);
+        left = waiting;
+    }
+    Ok(waves)
 }
 
 /// Returns the digest of an image that the daemon has.
@@ -252,9 +288,9 @@ impl Builder<'_> {
                 query.push(("dockerfile", context.dockerfile.clone()));
                 Arc::new(move |out| context.pack(out))
             }
-            Source::Files(path) => {
-                let path = path.clone();
-                Arc::new(move |out| pack_files(&path, out))
+            Source::Files(path, hidden) => {
+                let (path, hidden) = (path.clone(), hidden.clone());
+                Arc::new(move |out| files_image::pack(&path, &hidden, out))
             }
         };
         let key = build
@@ -304,32 +340,3 @@ impl Builder<'_> {
 
 /// Writes a context.
 type Pack = dyn Fn(&mut dyn Write) -> io::Result<()> + Send + Sync;
-
-/// Packs the context of an image that has nothing but a file or directory, at [`MOUNTED`].
-fn pack_files(path: &Path, out: &mut dyn Write) -> io::Result<()> {
-    let (mut archive, path) = (tar::Builder::new(out), path.canonicalize()?);
-    archive.follow_symlinks(false);
-    archive.sparse(false);
-    match path.is_dir() {
-        true => archive.append_dir_all(MOUNTED, &path)?,
-        false => archive.append_path_with_name(&path, MOUNTED)?,
-    }
-    let dockerfile = format!("FROM scratch\nCOPY {MOUNTED} /{MOUNTED}\n");
-    context::append(&mut archive, context::DOCKERFILE, dockerfile.as_bytes())?;
-    archive.finish()
-}
-
-/// Counts the bytes that pass.
-struct Counted<W>(W, u64);
-
-impl<W: Write> Write for Counted<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.0.write(bytes)?;
-        self.1 += written as u64;
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
-}

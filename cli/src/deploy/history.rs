@@ -140,7 +140,11 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
         restores: Some(number),
         ..ReleaseRequest::default()
     };
-    release::run(&session, stack, request, &matches, false).await
+    let restored = super::translate::Stack {
+        request,
+        ..Default::default()
+    };
+    release::run(&session, stack, restored, &matches, false).await
 }
 
 /// Returns the release before the one that runs; after a pause, the last that completed.

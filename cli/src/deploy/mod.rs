@@ -1,18 +1,19 @@
 //! `wsw deploy`: from a Compose project to a release of a stack.
 //!
 //! Steps: `compose::project` reads the files, `translate` turns them into services, `build` makes their
-//! images on the cluster, and `release` shows the plan, asks, and follows the managers' work.
+//! images on the cluster, and `release` shows the plan, asks, lets `fill` send the files for new volumes,
+//! and follows the managers' work.
 //! Invariant: every key of the project is checked before the first build.
 
 mod build;
+mod files_image;
+mod fill;
 pub mod history;
 mod plan;
 mod release;
 mod translate;
 
 use std::{path::Path, process::Stdio};
-
-use wsw_engine_types::release::ReleaseRequest;
 
 use crate::{
     Session,
@@ -85,7 +86,9 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let info = session.manager().await?;
     let is_local = cfg!(target_os = "linux") && matches!(session.client.host(), Host::Unix(_));
     let node = is_local.then(|| info.swarm().node_id());
-    let mut stack = translate::stack(&project, &matches.args, node).map_err(Error::Plain)?;
+    let earlier = fill::earlier(&session, &project.name).await?;
+    let stack = translate::stack(&project, &matches.args, node, &earlier);
+    let mut stack = stack.map_err(Error::Plain)?;
     let files: Vec<String> = project
         .files
         .iter()
@@ -101,18 +104,8 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .on("with-registry-auth")
             .then(|| credentials::header(image).1);
     }
-    let request = ReleaseRequest {
-        commit: commit(&project.directory),
-        ..stack.request
-    };
-    release::run(
-        &session,
-        &project.name,
-        request,
-        &matches,
-        !matches.on("yes"),
-    )
-    .await
+    stack.request.commit = commit(&project.directory);
+    release::run(&session, &project.name, stack, &matches, !matches.on("yes")).await
 }
 
 /// Shortens a path within the project.

@@ -2,7 +2,10 @@
 //!
 //! Invariant: the managers carry a release out, so this command may end at any time.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use http::Method;
 use wsw_engine_types::{
@@ -10,7 +13,11 @@ use wsw_engine_types::{
     task::Task,
 };
 
-use super::plan::{self, plain};
+use super::{
+    fill::{self, Fill},
+    plan::{self, plain},
+    translate::Stack,
+};
 use crate::{
     Session,
     args::Matches,
@@ -46,17 +53,41 @@ pub(super) fn warn(warnings: &[String]) {
 pub(super) async fn run(
     session: &Session,
     stack: &str,
-    mut request: ReleaseRequest,
+    translated: Stack,
     matches: &Matches,
     asks: bool,
 ) -> Result<(), Error> {
+    let Stack {
+        mut request,
+        paths,
+        notes,
+        ..
+    } = translated;
     request.user = ["USER", "USERNAME", "LOGNAME"]
         .into_iter()
         .find_map(|it| std::env::var(it).ok());
     request.timeout = matches.nanos("timeout").and_then(|it| it.try_into().ok());
     let is_dry = matches.on("dry-run");
-    let mut plan = send(session, stack, &request, is_dry || asks).await?;
+    let is_in_two_steps = asks || !paths.is_empty();
+    let mut plan = send(session, stack, &request, is_dry || is_in_two_steps).await?;
+    let (fills, warnings) = fill::survey(session, &paths, &plan).await?;
+    for line in &mut plan.data {
+        let fill = fills.iter().find(|it| it.path.volume == line.name);
+        if let Some(Fill { path, contents, .. }) = fill.filter(|_| line.fate != "left") {
+            line.fate = format!("filled from {}", path.name);
+            line.size = Some(contents.bytes);
+        }
+    }
     output::print(&plan::describe(stack, &plan))?;
+    let is_new =
+        |name: &String| (plan.changes.iter()).any(|it| it.name == *name && it.action == "create");
+    let notes: BTreeSet<_> = notes
+        .into_iter()
+        .filter(|it| is_new(&it.0))
+        .map(|it| it.1)
+        .collect();
+    warn(&Vec::from_iter(notes));
+    warn(&warnings);
     warn(&plan.warnings);
     warn(plan::data_warning(stack, &plan).as_slice());
     if plan.number == 0 {
@@ -71,10 +102,16 @@ pub(super) async fn run(
             Error::plain("Nothing was deployed. To deploy without the question, use --yes.")
         })?;
         request.token = Some(plan.token);
+    }
+    if is_in_two_steps {
+        fill::all(session, &fills).await?;
         let shown = plan.warnings;
         plan = send(session, stack, &request, false).await?;
         plan.warnings.retain(|it| !shown.contains(it));
         warn(&plan.warnings);
+    }
+    if plan.number == 0 {
+        return output::line("Nothing to change.");
     }
     let (release, logs) = follow(session, stack, plan.number).await?;
     match release.state.as_str() {

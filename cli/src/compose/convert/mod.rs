@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use wsw_api::host_labels::NETWORK_MODE;
 use wsw_engine_types::{
     Map,
     network::{Ipam, NetworkCreate, Pool},
@@ -122,9 +123,10 @@ fn ipam(ipam: &Value) -> Option<Ipam> {
     })
 }
 
-/// Returns the keys of a service's networks; none if it shares the network of its nodes.
+/// Returns the keys of a service's networks; none if it shares the network of its nodes or of another
+/// service, or has none.
 fn attached(service: &Value) -> Vec<&str> {
-    if service["network_mode"] == HOST_MODE {
+    if service["network_mode"] == HOST_MODE || service["labels"][NETWORK_MODE].is_string() {
         return Vec::new();
     }
     match service["networks"].as_object() {

@@ -103,8 +103,8 @@ pub(super) const SERVICE: Form = Keys(&[
             &List(&PORT, &["host_ip", "published", "target", "protocol"]),
         ),
     ),
-    ("post_start", Any),
-    ("pre_stop", Any),
+    ("post_start", List(&HOOK, &[])),
+    ("pre_stop", List(&HOOK, &[])),
     ("privileged", Flag),
     ("profiles", TEXTS),
     ("provider", Any),
@@ -135,7 +135,7 @@ pub(super) const SERVICE: Form = Keys(&[
 ]);
 
 const BUILD: Form = Keys(&[
-    ("additional_contexts", Pairs),
+    ("additional_contexts", Short(short::contexts, &Pairs)),
     ("args", Environment),
     ("cache_from", TEXTS),
     ("cache_to", TEXTS),
@@ -171,6 +171,13 @@ const REFERENCE: Form = Short(
         ("uid", Text),
     ]),
 );
+const HOOK: Form = Keys(&[
+    ("command", Command),
+    ("environment", Environment),
+    ("privileged", Flag),
+    ("user", Text),
+    ("working_dir", Text),
+]);
 const DEPENDENCY: Form = Keys(&[("condition", Text), ("required", Flag), ("restart", Flag)]);
 const DEVICE: Form = Short(
     short::device,

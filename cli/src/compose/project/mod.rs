@@ -71,7 +71,10 @@ pub struct Project {
 
 pub fn load(options: Options<'_>) -> Result<Project, String> {
     let here = &options.directory;
-    let mut variables = Variables::new(options.environment.clone());
+    let mut environment = options.environment.clone();
+    // As Compose does, for shells that lack it.
+    (environment.entry("PWD".into())).or_insert_with(|| here.to_string_lossy().into_owned());
+    let mut variables = Variables::new(environment);
     let env_files: Vec<PathBuf> = options
         .env_files
         .iter()

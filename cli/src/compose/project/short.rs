@@ -6,7 +6,8 @@ use serde_json::{Map, Value, json};
 use super::{entries, forms::Origin, items, texts};
 use crate::compose::{ports, scalar, volume};
 
-/// Key that marks a bind mount of a file of the client: its source was written as a relative path.
+/// Key that marks a bind mount of a file of the client: its source was written as a relative path. Its value
+/// is true, or `~` for a path from the home directory.
 pub const IS_RELATIVE: &str = "x-relative";
 
 type Long = Result<Value, String>;
@@ -41,6 +42,20 @@ pub(super) fn context(value: Value, origin: &Origin<'_>) -> Long {
         .as_str()
         .filter(|it| !crate::image::build::is_remote(it));
     Ok(local.map(|it| origin.resolve(it).into()).unwrap_or(value))
+}
+
+/// Resolves the directories among the further contexts of a build.
+pub(super) fn contexts(value: Value, origin: &Origin<'_>) -> Long {
+    let mut all = super::forms::Form::Pairs.normalize(value, "", origin)?;
+    for place in all.as_object_mut().into_iter().flat_map(Map::values_mut) {
+        if place
+            .as_str()
+            .is_some_and(|it| !it.contains("://") && !it.starts_with("service:"))
+        {
+            *place = context(place.take(), origin)?;
+        }
+    }
+    Ok(all)
 }
 
 pub(super) fn test(value: Value, _: &Origin<'_>) -> Long {
@@ -198,8 +213,13 @@ pub(super) fn mount(value: Value, origin: &Origin<'_>) -> Long {
     if let Some(Value::String(source)) = mount.get_mut("source").filter(|_| is_bind)
         && !volume::is_absolute(source)
     {
+        let mark = if source.starts_with('~') {
+            json!("~")
+        } else {
+            json!(true)
+        };
         *source = origin.resolve(source);
-        mount.insert(IS_RELATIVE.into(), true.into());
+        mount.insert(IS_RELATIVE.into(), mark);
     }
     Ok(mount.into())
 }

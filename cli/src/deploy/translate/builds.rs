@@ -6,12 +6,25 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use wsw_api::payload::PayloadKind;
 
-use super::{Moved, Translation};
+use super::{Moved, Translation, mounts};
 use crate::{
     compose::project::{entries, items, take, texts},
+    deploy::shown,
+    format::reference,
     image::build::is_remote,
     payload::content,
 };
+
+const WITHOUT_EFFECT: &[&str] = &[
+    "cache_from",
+    "cache_to",
+    "entitlements",
+    "isolation",
+    "privileged",
+    "provenance",
+    "sbom",
+    "ssh",
+];
 
 #[derive(Debug, PartialEq)]
 pub(in crate::deploy) struct Build {
@@ -24,6 +37,8 @@ pub(in crate::deploy) struct Build {
     pub query: Vec<(&'static str, String)>,
     /// Base64, by id.
     pub secrets: BTreeMap<String, String>,
+    /// Images that are its further contexts, by their names in the Dockerfile.
+    pub contexts: BTreeMap<String, String>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -38,8 +53,8 @@ pub(in crate::deploy) enum Source {
         address: String,
         dockerfile: String,
     },
-    /// File or directory that tasks mount.
-    Files(PathBuf),
+    /// File or directory that tasks mount, and the paths in it that volumes hide.
+    Files(PathBuf, Vec<PathBuf>),
 }
 
 impl Build {
@@ -51,12 +66,64 @@ impl Build {
             platforms: Vec::new(),
             query: Vec::new(),
             secrets: BTreeMap::new(),
+            contexts: BTreeMap::new(),
         }
     }
 }
 
 impl Translation<'_> {
-    pub(super) fn build(
+    /// Returns the image of a service, and adds its build if it has one.
+    pub(super) fn image(&mut self, key: &str) -> Result<String, String> {
+        let service = &self.project.model["services"][key];
+        let (build, given) = (&service["build"], service["image"].as_str());
+        let default = || format!("{}-{key}", self.project.name).to_lowercase();
+        let image = given.filter(|it| !it.is_empty() || build.is_null());
+        let image = image.map_or_else(default, str::to_owned);
+        reference::validate(&image).map_err(|why| format!("services.{key}.image: {why}"))?;
+        let image = reference::normalize(&image);
+        if !build.is_null() && self.built.insert(key.to_owned()) {
+            let given = Moved::new(format!("services.{key}.build"), build);
+            let platform = service["platform"].as_str().filter(|it| !it.is_empty());
+            self.build(key, image.clone(), given, platform)?;
+        }
+        Ok(image)
+    }
+
+    /// Returns the image that stands for a further context, and adds its build.
+    fn context(&mut self, place: &str, platforms: &[String]) -> Result<String, String> {
+        if let Some(image) = place.strip_prefix("docker-image://") {
+            return Ok(image.to_owned());
+        }
+        if let Some(key) = place.strip_prefix("service:") {
+            return match self.project.model["services"].get(key) {
+                Some(_) => self.image(key),
+                None => Err(format!(
+                    "there is no service {key}, or its profile is not active"
+                )),
+            };
+        }
+        if place.contains("://") || is_remote(place) {
+            return Err("use a directory, docker-image://IMAGE or service:NAME".into());
+        }
+        let name = shown(place.as_ref(), &self.project.directory);
+        let image = format!(
+            "{}-context-{}:latest",
+            self.project.name,
+            mounts::key(&name)
+        );
+        let source = Source::Directory {
+            path: place.to_owned(),
+            dockerfile: "FROM scratch\nCOPY . /\n".into(),
+            is_inline: true,
+        };
+        self.add_build(Build {
+            platforms: platforms.to_vec(),
+            ..Build::new(&name, image.clone(), source)
+        });
+        Ok(image)
+    }
+
+    fn build(
         &mut self,
         key: &str,
         image: String,
@@ -135,10 +202,17 @@ impl Translation<'_> {
                 .secrets
                 .insert(id.to_owned(), STANDARD.encode(content));
         }
-        self.without_effect(
-            &mut given,
-            &["cache_from", "cache_to", "provenance", "sbom"],
-        );
+        for (name, place) in entries(&take(&mut given.from, "additional_contexts")) {
+            let image = self.context(place.as_str().unwrap_or_default(), &build.platforms);
+            let refused = |why: String| given.refused(&format!("additional_contexts.{name}"), &why);
+            build.contexts.insert(name.clone(), image.map_err(refused)?);
+        }
+        if !build.contexts.is_empty() {
+            build
+                .query
+                .push(("wswimages", json!(build.contexts).to_string()));
+        }
+        self.without_effect(&mut given, WITHOUT_EFFECT);
         given.finish()?;
         self.add_build(build);
         Ok(())

@@ -33,18 +33,12 @@ pub(super) fn options(
     directory: &Path,
 ) -> Result<Option<SeccompOptions>, String> {
     for (key, label) in SCALARS {
-        let Some(value) = service.take(key).filter(|it| it != "0") else {
+        let Some(value) = service.take(key).filter(|it| it != "0" || key == "cpuset") else {
             continue;
         };
         let text = value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned);
-        if text.starts_with("service:") || text.starts_with("container:") {
-            return Err(service.refused(
-                key,
-                "tasks cannot share a namespace, since they may run on different nodes",
-            ));
-        }
         service.to["labels"][label] = text.into();
     }
     let rules = take(&mut service.from, "device_cgroup_rules");
@@ -92,15 +86,10 @@ fn devices(service: &mut Moved) -> Result<(Vec<String>, Option<String>), String>
             let is_gpu = path == "gpus"
                 || request["driver"] == "nvidia"
                 || texts(&request["capabilities"]).any(|it| it == "gpu");
-            if !is_gpu
-                || gpus.is_some()
-                || request["options"]
-                    .as_object()
-                    .is_some_and(|it| !it.is_empty())
-            {
+            if !is_gpu || gpus.is_some() {
                 return Err(service.refused(
                     &key,
-                    "a service can have CDI devices, and one request for GPUs without options",
+                    "a service can have CDI devices, and one request for GPUs",
                 ));
             }
             gpus = Some(match request["count"].as_u64() {
@@ -109,6 +98,14 @@ fn devices(service: &mut Moved) -> Result<(Vec<String>, Option<String>), String>
                 None => "all".into(),
             });
         }
+    }
+    // An image says by itself whether it is a container's or a WebAssembly program.
+    match service.take_text("runtime").as_deref() {
+        Some("nvidia") => gpus = gpus.or(Some("all".into())),
+        Some(name) if name != "runc" && !name.starts_with("io.containerd.") => {
+            return Err(service.refused("runtime", "a service cannot choose its runtime"));
+        }
+        _ => {}
     }
     Ok((devices, gpus))
 }

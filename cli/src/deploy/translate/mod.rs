@@ -7,12 +7,16 @@
 //! Never: connects to a daemon.
 
 mod builds;
+mod differences;
 mod host;
 mod mounts;
+mod names;
 mod networks;
+mod paths;
 mod service;
 #[cfg(test)]
 mod tests;
+mod together;
 
 use std::collections::BTreeSet;
 
@@ -22,6 +26,7 @@ use wsw_engine_types::release::ReleaseRequest;
 
 pub(super) use builds::{Build, Source};
 pub(super) use mounts::MOUNTED;
+pub(super) use paths::{Earlier, ProjectPath};
 
 use crate::compose::{
     convert::{self, Namespace},
@@ -34,7 +39,12 @@ use crate::compose::{
 pub(super) struct Stack {
     pub request: ReleaseRequest,
     pub builds: Vec<Build>,
+    /// Images that are to come from the daemon, and not from a registry.
+    pub never_pulled: BTreeSet<String>,
+    pub paths: Vec<ProjectPath>,
     pub warnings: Vec<String>,
+    /// Warnings for a plan that creates the service with this name.
+    pub notes: Vec<(String, String)>,
 }
 
 /// State of one translation.
@@ -44,8 +54,14 @@ struct Translation<'a> {
     node: Option<&'a str>,
     /// Canonical form of a stack file.
     config: Value,
+    earlier: &'a Earlier,
     builds: Vec<Build>,
+    /// Services whose builds have been begun.
+    built: BTreeSet<String>,
+    never_pulled: BTreeSet<String>,
+    paths: Vec<ProjectPath>,
     warnings: Vec<String>,
+    notes: Vec<(String, String)>,
 }
 
 /// A mapping of the project, and what it has become so far.
@@ -125,21 +141,25 @@ pub(super) fn stack(
     project: &Project,
     named: &[String],
     node: Option<&str>,
+    earlier: &Earlier,
 ) -> Result<Stack, String> {
     let namespace = Namespace(&project.name);
     let mut work = Translation {
         project,
         node,
         config: json!({"services": {}}),
+        earlier,
         builds: Vec::new(),
+        built: BTreeSet::new(),
+        never_pulled: BTreeSet::new(),
+        paths: Vec::new(),
         warnings: Vec::new(),
+        notes: Vec::new(),
     };
     let mut top = Moved::new(String::new(), &project.model);
     top.keep(&[
         "name", "services", "networks", "volumes", "secrets", "configs",
     ]);
-    top.finish()
-        .map_err(|why| why.trim_start_matches('.').to_owned())?;
     let services = &project.model["services"];
     let chosen = with_dependencies(services, named);
     if chosen.is_empty() {
@@ -150,13 +170,15 @@ pub(super) fn stack(
     for key in &chosen {
         released.push(work.service(key, &services[key])?);
     }
+    top.finish()
+        .map_err(|why| why.trim_start_matches('.').to_owned())?;
     work.leave_out_unused();
     let others = entries(services)
         .map(|it| it.0)
         .filter(|key| !chosen.contains(key.as_str()));
     let mut kept: Vec<String> = others
         .chain(&project.disabled)
-        .map(|key| namespace.scope(key))
+        .map(|key| work.full_name(key))
         .collect();
     kept.sort();
     let payloads =
@@ -175,7 +197,10 @@ pub(super) fn stack(
     Ok(Stack {
         request,
         builds: work.builds,
+        never_pulled: work.never_pulled,
+        paths: work.paths,
         warnings: work.warnings,
+        notes: work.notes,
     })
 }
 
@@ -194,16 +219,6 @@ fn with_dependencies<'a>(services: &'a Value, named: &'a [String]) -> BTreeSet<&
 }
 
 impl Translation<'_> {
-    fn without_effect(&mut self, moved: &mut Moved, paths: &[&str]) {
-        for path in paths {
-            if moved.take(path).is_some() {
-                let key = path.replace('/', ".");
-                self.warnings
-                    .push(moved.refused(&key, "this key has no effect in a swarm"));
-            }
-        }
-    }
-
     /// Translates the top-level networks, volumes, secrets and configs.
     fn objects(&mut self) -> Result<(), String> {
         for section in ["networks", "volumes", "secrets", "configs"] {
@@ -211,7 +226,7 @@ impl Translation<'_> {
                 let mut moved = Moved::new(format!("{section}.{key}"), object);
                 moved.keep(&["name", "external", "labels"]);
                 match section {
-                    "networks" => networks::definition(&mut moved)?,
+                    "networks" => self.network(&mut moved)?,
                     "volumes" => {
                         moved.keep(&["driver", "driver_opts"]);
                         self.name_backup_secret(moved.to.get_mut("labels"));

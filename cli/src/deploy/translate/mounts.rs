@@ -1,16 +1,23 @@
 //! Mounts of a project's services. Files of the project that tasks only read are sent to the swarm: a
-//! small file as a config, anything else as an image.
+//! small file as a config, anything else as an image. Those that tasks write to are in [`super::paths`].
 
-use std::path::Path;
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use wsw_api::{host_labels::IMAGE_MOUNT, payload::PayloadKind};
+use wsw_api::{
+    host_labels::{IMAGE_MOUNT, TMPFS},
+    payload::PayloadKind,
+    standalone::read_tmpfs,
+};
 
-use super::{Build, Moved, Source, Translation};
+use super::{Build, Moved, Source, Translation, paths::slashed};
 use crate::{
     args::values,
-    compose::project::{IS_RELATIVE, entries, items, take, texts},
+    compose::project::{IS_RELATIVE, items, take, texts},
     deploy::shown,
     errors::os_text,
     platform,
@@ -18,6 +25,7 @@ use crate::{
 
 /// Path of the files in an image that was made for a mount.
 pub(in crate::deploy) const MOUNTED: &str = "files";
+const API_SOCKET: &str = "/var/run/docker.sock";
 
 impl Translation<'_> {
     pub(super) fn mounts(&mut self, service: &mut Moved) -> Result<(), String> {
@@ -25,8 +33,18 @@ impl Translation<'_> {
             .cloned()
             .collect();
         for text in texts(&take(&mut service.from, "tmpfs")) {
-            given.push(tmpfs(text).map_err(|why| service.refused("tmpfs", &why))?);
+            let (target, options) = text.split_once(':').unwrap_or((text, ""));
+            let (mount, _) =
+                read_tmpfs(target, options).map_err(|why| service.refused("tmpfs", &why))?;
+            given.push(tmpfs(target, options).unwrap_or_else(|| {
+                service.to["labels"][format!("{TMPFS}{target}")] = options.into();
+                json!({"type": "tmpfs", "target": target, "read_only": mount.read_only})
+            }));
         }
+        if service.take("use_api_socket").is_some() {
+            given.push(json!({"type": "bind", "source": API_SOCKET, "target": API_SOCKET}));
+        }
+        let field = format!("{}.volumes", service.field);
         let mut all = Vec::new();
         for mount in &given {
             let text = |key: &str| mount[key].as_str().unwrap_or_default();
@@ -37,30 +55,30 @@ impl Translation<'_> {
                     format!("{} {path}", text("source")).trim_end().into();
                 continue;
             }
-            if mount[IS_RELATIVE] == true {
-                let name = shown(source, &self.project.directory);
-                if !self.is_written(source) {
-                    let sent = self.send(service, source, &name, target);
-                    sent.map_err(|error| {
-                        service.refused("volumes", &format!("{name}: {}", os_text(&error)))
-                    })?;
-                    continue;
+            if !mount[IS_RELATIVE].is_null() {
+                match self.project_mounts(service, &field, mount)? {
+                    Some(made) => {
+                        // The service's own mount at a target takes precedence.
+                        let is_free = |it: &Value| {
+                            it["target"] == target
+                                || given.iter().all(|own| own["target"] != it["target"])
+                        };
+                        all.extend(made.into_iter().filter(is_free));
+                        continue;
+                    }
+                    None => self.pin(service),
                 }
-                let why = format!(
-                    "{name} is on this machine, and tasks on another cannot write to it; add :ro, or use a named volume or an absolute path of the node"
-                );
-                let node = self.node.ok_or_else(|| service.refused("volumes", &why))?;
-                let (constraints, own) = (
-                    service.at("deploy/placement/constraints"),
-                    json!(format!("node.id=={node}")),
-                );
-                *constraints = items(constraints)
-                    .filter(|it| **it != own)
-                    .chain([&own])
-                    .cloned()
-                    .collect();
+            } else if self.node.is_none()
+                && mount["type"] == "bind"
+                && source.starts_with(&self.project.directory)
+            {
+                self.warnings.push(format!(
+                    "{field}: {} is a path of the node; to send the project's files, write ./{}",
+                    source.display(),
+                    shown(source, &self.project.directory)
+                ));
             }
-            let mut moved = Moved::new(format!("{}.volumes", service.field), mount);
+            let mut moved = Moved::new(field.clone(), mount);
             moved.keep(&["type", "source", "target", "read_only", "consistency"]);
             match text("type") {
                 "bind" => moved.keep(&[
@@ -76,42 +94,87 @@ impl Translation<'_> {
                 }
                 _ => return Err(moved.refused("type", "use volume, bind, tmpfs or image")),
             }
-            self.without_effect(&mut moved, &["bind/selinux"]);
+            self.without_effect(&mut moved, &["bind/selinux", "volume/labels"]);
             all.push(moved.finish()?);
         }
         service.to["volumes"] = all.into();
         Ok(())
     }
 
-    /// True if a service may write to the path, or below it.
-    fn is_written(&self, path: &Path) -> bool {
-        let mounts =
-            entries(&self.project.model["services"]).flat_map(|it| items(&it.1["volumes"]));
-        let writable = mounts.filter(|it| it[IS_RELATIVE] == true && it["read_only"] != true);
-        let mut sources = writable
-            .filter_map(|it| it["source"].as_str())
-            .map(Path::new);
-        sources.any(|other| other.starts_with(path) || path.starts_with(other))
+    /// Returns the mounts that stand for one of the project's paths; none if it stays a bind mount.
+    fn project_mounts(
+        &mut self,
+        service: &mut Moved,
+        field: &str,
+        mount: &Value,
+    ) -> Result<Option<Vec<Value>>, String> {
+        let text = |key: &str| mount[key].as_str().unwrap_or_default();
+        let (path, target, read_only) = (
+            Path::new(text("source")),
+            text("target"),
+            mount["read_only"] == true,
+        );
+        let (root, below) = (self.root_of(path), self.roots_below(path));
+        let name = shown(path, &self.project.directory);
+        let mut all = Vec::new();
+        if let Some(root) = root {
+            all.push(self.mount_of(field, (root, path), (target, read_only))?);
+        } else if self
+            .written()
+            .any(|it| path.starts_with(it) || (self.node.is_some() && it.starts_with(path)))
+        {
+            return Ok(None);
+        } else {
+            if !path.exists() && below.is_empty() {
+                if mount["bind"]["create_host_path"] == false {
+                    return Err(format!("{field}: {name}: no such file or directory"));
+                }
+                self.warnings.push(format!(
+                    "{field}: {name} does not exist, so tasks get an empty directory"
+                ));
+            }
+            let sent = self.send(service, (path, &below), &name, target);
+            sent.map_err(|error| format!("{field}: {name}: {}", os_text(&error)))?;
+        }
+        for inner in &below {
+            let rest = inner.strip_prefix(path).map(slashed).unwrap_or_default();
+            let target = format!("{}/{rest}", target.trim_end_matches('/'));
+            all.push(self.mount_of(field, (inner, inner), (&target, read_only))?);
+        }
+        Ok(Some(all))
+    }
+
+    /// Keeps a service on the node that has the project's files.
+    fn pin(&self, service: &mut Moved) {
+        let constraints = service.at("deploy/placement/constraints");
+        let own = json!(format!("node.id=={}", self.node.unwrap_or_default()));
+        let others = items(constraints).filter(|it| **it != own);
+        *constraints = others.chain([&own]).cloned().collect();
     }
 
     /// Mounts a copy of a file or directory, whose path in the project is `name`.
     fn send(
         &mut self,
         service: &mut Moved,
-        path: &Path,
+        (path, hidden): (&Path, &BTreeSet<PathBuf>),
         name: &str,
         target: &str,
     ) -> std::io::Result<()> {
-        let status = path.metadata()?;
+        let status = path.try_exists()?.then(|| path.metadata()).transpose()?;
         let (project, key) = (&self.project.name, key(name));
-        if status.is_file() && (1..PayloadKind::Config.max_bytes() as u64).contains(&status.len()) {
-            let mode = if platform::is_executable(&status) {
-                0o555
-            } else {
-                0o444
-            };
+        let sizes = 1..PayloadKind::Config.max_bytes() as u64;
+        if let Some(status) = status.filter(|it| it.is_file() && sizes.contains(&it.len())) {
             self.config["configs"][&key] = json!({"file": path.to_string_lossy()});
-            let reference = json!({"source": key, "target": target, "mode": mode});
+            let (mode, mut reference) = (
+                platform::permissions(&status),
+                json!({"source": key, "target": target}),
+            );
+            reference["mode"] = (if mode & 0o100 == 0 { 0o444 } else { 0o555 }).into();
+            if let Some((uid, gid)) = platform::owner(&status) {
+                reference["mode"] = mode.into();
+                reference["uid"] = uid.to_string().into();
+                reference["gid"] = gid.to_string().into();
+            }
             service.to["configs"] = items(&service.to["configs"])
                 .cloned()
                 .chain([reference])
@@ -121,13 +184,17 @@ impl Translation<'_> {
         let image = format!("{project}-{key}:latest");
         service.to["labels"][format!("{IMAGE_MOUNT}{target}")] =
             format!("{image} {MOUNTED}").into();
-        self.add_build(Build::new(name, image, Source::Files(path.to_owned())));
+        self.add_build(Build::new(
+            name,
+            image,
+            Source::Files(path.to_owned(), hidden.iter().cloned().collect()),
+        ));
         Ok(())
     }
 }
 
 /// Names the config or image of a path: `nginx-conf-3fa81c`.
-fn key(path: &str) -> String {
+pub(super) fn key(path: &str) -> String {
     let base = path
         .rsplit(['/', '\\'])
         .next()
@@ -136,39 +203,29 @@ fn key(path: &str) -> String {
     let words = base
         .split(|it: char| !it.is_ascii_alphanumeric())
         .filter(|it| !it.is_empty());
-    let mut key: String = words
-        .flat_map(|word| word.chars().chain(['-']))
-        .take(16)
-        .collect();
-    key.extend(
-        Sha256::digest(path.replace('\\', "/"))
-            .iter()
-            .take(3)
-            .map(|byte| format!("{byte:02x}")),
-    );
-    key
+    let start = words.flat_map(|word| word.chars().chain(['-'])).take(16);
+    start.collect::<String>() + &digest(&path.replace('\\', "/"))
 }
 
-/// Converts `/path:size=1m,mode=755` to the long form of a mount.
-fn tmpfs(text: &str) -> Result<Value, String> {
-    let (target, options) = text.split_once(':').unwrap_or((text, ""));
+/// Six digits that tell texts apart.
+pub(super) fn digest(text: &str) -> String {
+    let bytes = Sha256::digest(text).into_iter().take(3);
+    bytes.map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Converts options such as `size=1m,mode=755` to the long form of a mount; none if that lacks one of them.
+fn tmpfs(target: &str, options: &str) -> Option<Value> {
     let mut mount = json!({"type": "tmpfs", "target": target});
     for option in options.split(',') {
-        let invalid = || format!("the option {option} is not supported in a swarm");
         match option.split_once('=').unwrap_or((option, "")) {
             ("size", size) => {
-                mount["tmpfs"]["size"] = values::parse_bytes(size)
-                    .map_err(|_| invalid())?
-                    .to_string()
-                    .into()
+                mount["tmpfs"]["size"] = values::parse_bytes(size).ok()?.to_string().into()
             }
-            ("mode", mode) => {
-                mount["tmpfs"]["mode"] = u32::from_str_radix(mode, 8).map_err(|_| invalid())?.into()
-            }
+            ("mode", mode) => mount["tmpfs"]["mode"] = u32::from_str_radix(mode, 8).ok()?.into(),
             ("ro", "") => mount["read_only"] = true.into(),
             ("" | "rw" | "noexec" | "nosuid" | "nodev", "") => {}
-            _ => return Err(invalid()),
+            _ => return None,
         }
     }
-    Ok(mount)
+    Some(mount)
 }

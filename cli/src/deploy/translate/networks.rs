@@ -8,45 +8,107 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use wsw_api::service_labels::{NETWORK_PREFIX, PUBLISH, VIP};
+use wsw_api::{
+    host_labels::{NETWORK_MODE, SERVICE},
+    overlay::{DEFAULT_MTU, FRAME_OVERHEAD},
+    service_labels::{NETWORK_PREFIX, PUBLISH, VIP},
+};
 use wsw_engine_types::network::NetworkCreate;
 
-use super::{Moved, Translation};
-use crate::compose::{
-    convert::{self, DEFAULT_NETWORK, HOST_MODE, Namespace},
-    project::{entries, items, take, texts},
+use super::{Moved, Translation, names};
+use crate::{
+    args::values,
+    compose::{
+        convert::{self, DEFAULT_NETWORK, HOST_MODE, Namespace},
+        project::{entries, items, take, texts},
+    },
 };
 
 const OVERLAY: &str = "overlay";
+/// Option of a bridge: the address of published ports that name none.
+const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
+/// Smallest MTU of an overlay network: that of IPv6.
+const LEAST_MTU: u16 = 1_280;
+/// Keys of a service's place in a network that are left out.
+const WITHOUT_EFFECT: &[&str] = &[
+    "driver_opts/com.docker.network.endpoint.sysctls",
+    "gw_priority",
+    "interface_name",
+    "ipv6_address",
+    "link_local_ips",
+    "mac_address",
+    "priority",
+];
 /// Addresses that the services of a network may need without a larger subnet than /24.
 const FITS_DEFAULT_SUBNET: u64 = 200;
 
-/// Translates a top-level network. A bridge becomes an overlay, so that it reaches all nodes.
-pub(super) fn definition(network: &mut Moved) -> Result<(), String> {
-    network.keep(&["attachable", "enable_ipv6", "internal", "ipam/driver"]);
-    if take(&mut network.from, "enable_ipv4") == false {
-        return Err(network.refused("enable_ipv4", "a network of a swarm has IPv4"));
-    }
-    match network.take_text("driver").as_deref() {
-        None | Some("bridge") => {}
-        Some(OVERLAY) => network.keep(&["driver_opts"]),
-        Some(_) => {
-            return Err(network.refused(
-                "driver",
-                "use overlay, or create the network first and mark it as external",
-            ));
+impl Translation<'_> {
+    /// Translates a top-level network. A bridge becomes an overlay, so that it reaches all nodes.
+    pub(super) fn network(&mut self, network: &mut Moved) -> Result<(), String> {
+        network.keep(&["attachable", "enable_ipv6", "internal", "ipam/driver"]);
+        if let Some(name) = network.to["name"]
+            .as_str()
+            .filter(|_| network.to["external"] != true)
+        {
+            network.to["name"] = names::of_network(name).into();
         }
+        if take(&mut network.from, "enable_ipv4") == false {
+            self.warnings
+                .push(network.refused("enable_ipv4", "a network of a swarm always has IPv4"));
+        }
+        match network.take_text("driver").as_deref() {
+            None | Some("bridge") => self.bridge_options(network)?,
+            Some(OVERLAY) => network.keep(&["driver_opts"]),
+            Some(_) => {
+                return Err(network.refused(
+                    "driver",
+                    "use overlay, or create the network first and mark it as external",
+                ));
+            }
+        }
+        self.without_effect(network, &["ipam/options"]);
+        let mut pools = Vec::new();
+        for pool in items(&take(&mut network.from, "ipam/config")) {
+            let mut moved = Moved::new(format!("{}.ipam.config", network.field), pool);
+            moved.keep(&["subnet", "ip_range", "gateway"]);
+            self.without_effect(&mut moved, &["aux_addresses"]);
+            pools.push(moved.finish()?);
+        }
+        if !pools.is_empty() {
+            *network.at("ipam/config") = pools.into();
+        }
+        Ok(())
     }
-    let mut pools = Vec::new();
-    for pool in items(&take(&mut network.from, "ipam/config")) {
-        let mut moved = Moved::new(format!("{}.ipam.config", network.field), pool);
-        moved.keep(&["subnet", "ip_range", "gateway"]);
-        pools.push(moved.finish()?);
+
+    fn bridge_options(&mut self, network: &mut Moved) -> Result<(), String> {
+        for (name, value) in entries(&take(&mut network.from, "driver_opts")) {
+            let (field, value) = (
+                format!("driver_opts.{name}"),
+                value.as_str().unwrap_or_default(),
+            );
+            let (flag, mtu) = (values::parse_bool(value).ok(), value.parse::<u16>().ok());
+            match (
+                name.strip_prefix("com.docker.network.").unwrap_or_default(),
+                mtu,
+            ) {
+                // That of an overlay is the wire's.
+                ("driver.mtu", Some(mtu @ LEAST_MTU..DEFAULT_MTU)) => {
+                    network.to["driver_opts"][name] = (mtu + FRAME_OVERHEAD).to_string().into();
+                }
+                ("enable_ipv6", _) => network.default("enable_ipv6", flag),
+                ("bridge.enable_icc", _) if flag != Some(true) => {
+                    let why = "services of a network always reach each other; give them separate networks";
+                    return Err(network.refused(&field, why));
+                }
+                ("bridge.enable_icc", _) => {}
+                _ if name == HOST_BINDING => {}
+                _ => self
+                    .warnings
+                    .push(network.refused(&field, "this option has no effect in a swarm")),
+            }
+        }
+        Ok(())
     }
-    if !pools.is_empty() {
-        *network.at("ipam/config") = pools.into();
-    }
-    Ok(())
 }
 
 /// Returns the networks that the stack needs, each large enough for its tasks during an update.
@@ -96,42 +158,51 @@ impl Translation<'_> {
                 self.without_effect(service, &["ports", "container_name"]);
             }
             Some("bridge" | DEFAULT_NETWORK) => given = json!({DEFAULT_NETWORK: null}),
+            Some(mode) if mode == "none" || mode.starts_with(SERVICE) => {
+                service.to["labels"][NETWORK_MODE] = mode.into();
+                self.without_effect(service, &["ports"]);
+            }
             Some(_) => {
-                return Err(service.refused(
-                    "network_mode",
-                    "a swarm has only host and bridge; connect services by a network",
-                ));
+                let why = "use host, bridge, none or service:NAME, or the key networks";
+                return Err(service.refused("network_mode", why));
             }
         }
         // All ports of a service are open to the others, and `links` have become aliases and dependencies.
-        service.take("expose");
+        let exposed = take(&mut service.from, "expose");
+        if service.from["ports"].is_null() {
+            traefik_port(&self.full_name(key), service, &exposed);
+        }
         service.take("links");
         let links = entries(&self.project.model["services"]).flat_map(|it| texts(&it.1["links"]));
         let linked = links.filter_map(|link| link.strip_prefix(key)?.strip_prefix(':'));
         let names: BTreeSet<String> = linked
             .map(str::to_owned)
             .chain(service.take_text("container_name"))
+            .chain([key.to_owned()])
             .collect();
-        let mut addresses = Vec::new();
+        let (mut addresses, own_name) = (Vec::new(), self.short_name(key));
         for (network, attachment) in entries(&given) {
             let mut moved = Moved::new(format!("{}.networks.{network}", service.field), attachment);
+            self.without_effect(&mut moved, WITHOUT_EFFECT);
             moved.keep(&["driver_opts"]);
-            self.without_effect(&mut moved, &["priority", "gw_priority"]);
             addresses.extend(moved.take_text("ipv4_address"));
             let own = take(&mut moved.from, "aliases");
             let aliases: BTreeSet<&str> = texts(&own)
                 .chain(names.iter().map(String::as_str))
                 .collect();
-            moved.to["aliases"] = aliases.into_iter().filter(|it| *it != key).collect();
+            moved.to["aliases"] = aliases.into_iter().filter(|it| *it != own_name).collect();
             service.to["networks"][network] = moved.finish()?;
         }
         if !addresses.is_empty() {
             service.default(&format!("deploy/labels/{VIP}"), addresses.join(","));
         }
-        self.ports(service)
+        let networks = &self.project.model["networks"];
+        let binding =
+            entries(&given).find_map(|it| networks[it.0]["driver_opts"][HOST_BINDING].as_str());
+        self.ports(service, binding.filter(|it| *it != "0.0.0.0"))
     }
 
-    fn ports(&mut self, service: &mut Moved) -> Result<(), String> {
+    fn ports(&mut self, service: &mut Moved, binding: Option<&str>) -> Result<(), String> {
         let mut ports = Vec::new();
         // Addresses by the number in the label and by protocol; an empty text for all.
         let mut addresses = BTreeMap::<u64, BTreeMap<String, BTreeSet<String>>>::new();
@@ -150,6 +221,7 @@ impl Translation<'_> {
             moved.to["published"] = first.into();
             let address = match moved
                 .take_text("host_ip")
+                .or(binding.map(str::to_owned))
                 .map(|it| it.trim_matches(['[', ']']).parse::<IpAddr>())
             {
                 None => String::new(),
@@ -187,5 +259,22 @@ impl Translation<'_> {
         }
         service.to["ports"] = ports.into();
         Ok(())
+    }
+}
+
+/// Names the only exposed port for Traefik's routers, as its provider for Docker would find it.
+fn traefik_port(name: &str, service: &mut Moved, exposed: &Value) {
+    let has =
+        |start: &str| entries(&service.to["deploy"]["labels"]).any(|it| it.0.starts_with(start));
+    let ports: Vec<&str> = texts(exposed)
+        .map(|it| it.trim_end_matches("/tcp"))
+        .collect();
+    if let [port] = ports[..]
+        && port.parse::<u16>().is_ok()
+        && has("traefik.http.routers.")
+        && !has("traefik.http.services.")
+    {
+        let label = format!("traefik.http.services.{name}.loadbalancer.server.port");
+        service.to["deploy"]["labels"][label] = port.into();
     }
 }

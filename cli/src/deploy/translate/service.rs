@@ -1,18 +1,23 @@
 //! One service of a project: its process, resources, dependencies and lifecycle.
 
 use serde_json::{Value, json};
-use wsw_api::{automation::AFTER, host_labels::SECRET_ENV, labels, service_labels::PLACEMENT};
+use wsw_api::{
+    automation::AFTER,
+    hooks::{Hook, POST_START, PRE_STOP},
+    host_labels::SECRET_ENV,
+    labels,
+    service_labels::PLACEMENT,
+};
 use wsw_engine_types::{Platform, release::ReleasedService};
 
-use super::{Moved, Translation, host};
+use super::{Moved, Translation, differences::WITHOUT_EFFECT, host, together::JOINS};
 use crate::{
     compose::{
         convert::{self, Namespace},
         depends_on::CONDITIONS,
-        project::{entries, items, take},
+        project::{entries, items, take, texts},
     },
-    format::reference,
-    payload,
+    payload, platform,
 };
 
 /// Keys that mean the same in a stack file.
@@ -64,15 +69,29 @@ impl Translation<'_> {
         service: &Value,
     ) -> Result<ReleasedService, String> {
         let mut moved = Moved::new(format!("services.{key}"), service);
+        self.note_differences(key, service);
+        self.joins(key, &mut moved)?;
+        let donors = self.volumes_from(key, &mut moved)?;
         moved.keep(SAME);
         moved.take("profiles");
-        self.without_effect(&mut moved, &["attach", "develop"]);
-        process(&mut moved)?;
+        // Tasks are in the user namespace of their node.
+        if moved.from["userns_mode"] == "host" {
+            moved.take("userns_mode");
+        }
+        self.without_effect(&mut moved, WITHOUT_EFFECT);
+        self.without_effect(&mut moved, &["userns_mode"]);
+        process(&mut moved);
+        hooks(&mut moved)?;
         resources(&mut moved);
-        payloads(&mut moved)?;
+        self.payloads(key, &mut moved)?;
         let platform = moved.take_text("platform");
+        moved.take("build");
+        let image = self.image(key)?;
+        if moved.from["pull_policy"] == "never" {
+            self.never_pulled.insert(image.clone());
+        }
+        moved.to["image"] = image.into();
         let pull = pull_policy(&mut moved)?;
-        self.image(key, &mut moved, platform.as_deref())?;
         self.dependencies(&mut moved)?;
         self.networks(key, &mut moved)?;
         self.name_backup_secret(moved.to.pointer_mut("/deploy/labels"));
@@ -82,7 +101,8 @@ impl Translation<'_> {
             .map(|config| (moved.to["deploy"][config]["order"] == "start-first").then_some(true));
         self.lifecycle(key, &mut moved);
         let service = moved.finish()?;
-        let converted = convert::spec(Namespace(&self.project.name), key, &service, &self.config);
+        let (namespace, name) = (Namespace(&self.project.name), self.short_name(key));
+        let converted = convert::spec(namespace, &name, &service, &self.config);
         let (mut spec, references) = converted.map_err(|why| format!("services.{key}: {why}"))?;
         self.config["services"][key] = service;
         let task = spec.task.get_or_insert_default();
@@ -96,36 +116,9 @@ impl Translation<'_> {
             pull: Some(pull),
             update_overlaps,
             rollback_overlaps,
+            volumes_from: Some(donors).filter(|it| !it.is_empty()),
             ..ReleasedService::default()
         })
-    }
-
-    fn image(
-        &mut self,
-        key: &str,
-        service: &mut Moved,
-        platform: Option<&str>,
-    ) -> Result<(), String> {
-        let build = take(&mut service.from, "build");
-        let image = service.to["image"]
-            .as_str()
-            .filter(|it| !it.is_empty() || build.is_null());
-        let image = image.map_or_else(
-            || format!("{}-{key}", self.project.name).to_lowercase(),
-            str::to_owned,
-        );
-        reference::validate(&image).map_err(|why| service.refused("image", &why))?;
-        let image = reference::normalize(&image);
-        service.to["image"] = image.as_str().into();
-        if build.is_null() {
-            return Ok(());
-        }
-        self.build(
-            key,
-            image,
-            Moved::new(format!("{}.build", service.field), &build),
-            platform,
-        )
     }
 
     fn dependencies(&mut self, service: &mut Moved) -> Result<(), String> {
@@ -137,9 +130,12 @@ impl Translation<'_> {
             let (_, condition) = found.ok_or_else(|| moved.refused("condition", &valid()))?;
             // Only a service that is not required can be missing.
             if self.project.model["services"].get(name).is_some() {
-                after.push(format!("{name}:{condition}"));
+                after.push(format!("{}:{condition}", self.short_name(name)));
             }
-            if service.from["links"].is_null() {
+            // These keys imply it, and a task follows the one that it joins.
+            let joined = format!("service:{}", self.full_name(name));
+            if service.from["links"].is_null() && !JOINS.iter().any(|it| service.from[it] == joined)
+            {
                 self.without_effect(&mut moved, &["restart"]);
             }
         }
@@ -184,6 +180,7 @@ impl Translation<'_> {
         let is_alone = items(&service.to["volumes"])
             .any(|it| it["type"] != "tmpfs" && it["read_only"] != true && !it["source"].is_null())
             || items(&service.to["ports"]).any(|it| it["mode"] == "host")
+            || self.is_joined(key)
             || service.to["network_mode"] == convert::HOST_MODE
             || service.to["deploy"]["placement"]["max_replicas_per_node"].is_number()
             || service.to["labels"][wsw_api::host_labels::DEVICES].is_string();
@@ -194,11 +191,10 @@ impl Translation<'_> {
     }
 }
 
-fn process(service: &mut Moved) -> Result<(), String> {
+fn process(service: &mut Moved) {
     for (name, value) in entries(&take(&mut service.from, "environment")) {
-        if let Some(value) = value.as_str() {
-            service.to["environment"][name] = literal(value).into();
-        }
+        // A name without a value removes the variable of the image.
+        service.to["environment"][name] = value.as_str().map(literal).into();
     }
     for (name, value) in entries(&take(&mut service.from, "labels")) {
         // Compose has one kind of labels, and a swarm's services are found by their own.
@@ -223,15 +219,35 @@ fn process(service: &mut Moved) -> Result<(), String> {
     if let Some(strategy) = service.take("deploy/placement/x-strategy") {
         service.default(&format!("deploy/labels/{PLACEMENT}"), strategy);
     }
-    // An image says by itself whether it is a container's or a WebAssembly program.
-    match service.take_text("runtime") {
-        Some(name) if name != "runc" && !name.starts_with("io.containerd.") => Err(service
-            .refused(
-                "runtime",
-                "a service cannot choose its runtime; for GPUs use the key gpus",
-            )),
-        _ => Ok(()),
+    if service.to["entrypoint"] == json!([]) {
+        service.to["entrypoint"] = json!([""]);
     }
+}
+
+fn hooks(service: &mut Moved) -> Result<(), String> {
+    for (key, label) in [("post_start", POST_START), ("pre_stop", PRE_STOP)] {
+        let mut all = Vec::new();
+        for hook in items(&take(&mut service.from, key)) {
+            let text = |key: &str| hook[key].as_str().unwrap_or_default().to_owned();
+            let variables = entries(&hook["environment"]);
+            all.push(Hook {
+                command: texts(&hook["command"]).map(str::to_owned).collect(),
+                user: text("user"),
+                privileged: hook["privileged"] == true,
+                working_dir: text("working_dir"),
+                environment: variables
+                    .filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned())))
+                    .collect(),
+            });
+        }
+        if all.iter().any(|hook| hook.command.is_empty()) {
+            return Err(service.refused(key, "each item needs a command"));
+        }
+        if !all.is_empty() {
+            service.to["labels"][label] = json!(all).to_string().into();
+        }
+    }
+    Ok(())
 }
 
 /// Keeps braces as they are, except in a value with Swarm's placeholders.
@@ -287,38 +303,50 @@ fn resources(service: &mut Moved) {
     }
 }
 
-fn payloads(service: &mut Moved) -> Result<(), String> {
-    for section in ["secrets", "configs"] {
-        let mut all = Vec::new();
-        for reference in items(&take(&mut service.from, section)) {
-            let mut moved = Moved::new(format!("{}.{section}", service.field), reference);
-            moved.keep(&["source", "target", "uid", "gid"]);
-            let mode = moved.take_text("mode");
-            moved.to["mode"] = mode.and_then(|it| u32::from_str_radix(&it, 8).ok()).into();
-            if let Some(variable) = moved.take_text("x-env").filter(|_| section == "secrets") {
-                service.to["labels"][format!("{SECRET_ENV}{variable}")] =
-                    moved.to["target"].clone();
+impl Translation<'_> {
+    fn payloads(&mut self, key: &str, service: &mut Moved) -> Result<(), String> {
+        for section in ["secrets", "configs"] {
+            let mut all = Vec::new();
+            for reference in items(&take(&mut service.from, section)) {
+                let mut moved = Moved::new(format!("{}.{section}", service.field), reference);
+                moved.keep(&["source", "target", "uid", "gid"]);
+                let mode = moved.take_text("mode");
+                let source = reference["source"].as_str().unwrap_or_default();
+                if mode.is_none() && is_restricted(&self.config[section][source]["file"]) {
+                    let note = "in tasks it belongs to root and all users can read it, unless the service gives uid, gid and mode";
+                    self.note(key, format!("{section}.{source}.file: {note}"));
+                }
+                moved.to["mode"] = mode.and_then(|it| u32::from_str_radix(&it, 8).ok()).into();
+                if let Some(variable) = moved.take_text("x-env").filter(|_| section == "secrets") {
+                    service.to["labels"][format!("{SECRET_ENV}{variable}")] =
+                        moved.to["target"].clone();
+                }
+                all.push(moved.finish()?);
             }
-            all.push(moved.finish()?);
+            service.to[section] = all.into();
         }
-        service.to[section] = all.into();
+        Ok(())
     }
-    Ok(())
+}
+
+/// True for a file that was given to another user, or that not all can read.
+fn is_restricted(path: &Value) -> bool {
+    let status = path.as_str().and_then(|it| std::fs::metadata(it).ok());
+    status.is_some_and(|status| {
+        let owner = platform::owner(&status);
+        owner
+            .is_some_and(|it| it.0 != platform::user() || platform::permissions(&status) & 0o4 == 0)
+    })
 }
 
 /// Returns true if the registry is asked at each deployment.
 fn pull_policy(service: &mut Moved) -> Result<bool, String> {
     service.take("pull_refresh_after");
     match service.take_text("pull_policy").as_deref() {
-        None | Some("missing" | "if_not_present" | "build") => Ok(false),
-        Some("never") if !service.from["build"].is_null() => Ok(false),
-        Some("never") => Err(service.refused(
-            "pull_policy",
-            "a node pulls the images that it lacks; use missing",
-        )),
+        None | Some("missing" | "if_not_present" | "build" | "never") => Ok(false),
         Some("always" | "refresh" | "daily" | "weekly") => Ok(true),
         Some(other) if other.starts_with("every_") => Ok(true),
-        Some(_) => Err(service.refused("pull_policy", "use always, missing or build")),
+        Some(_) => Err(service.refused("pull_policy", "use always, missing, never or build")),
     }
 }
 

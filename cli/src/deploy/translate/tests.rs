@@ -8,7 +8,7 @@ use crate::{compose::project::tests::project, request::part};
 
 fn translate(text: &str, node: Option<&str>) -> Result<Stack, String> {
     let (_directory, loaded) = project(&[("compose.yaml", text.as_bytes()), ("file", b"content")]);
-    stack(&loaded?, &[], node)
+    stack(&loaded?, &[], node, &Default::default())
 }
 
 /// Translates the keys of one service. Returns its spec.
@@ -72,7 +72,25 @@ fn keys_become_fields_and_labels() {
         (
             "environment: [UNSET, 'A={{.Task.Slot}}', 'B={{b}}']",
             container("Env"),
-            json!(["A={{.Task.Slot}}", "B={{\"{{\"}}b}}"]),
+            json!(["A={{.Task.Slot}}", "B={{\"{{\"}}b}}", "UNSET"]),
+        ),
+        ("entrypoint: []", container("Command"), json!([""])),
+        (
+            "runtime: nvidia",
+            container("Labels/wsw.gpus"),
+            json!("all"),
+        ),
+        ("cpuset: '0'", container("Labels/wsw.cpuset"), json!("0")),
+        ("network_mode: none", task("Networks"), json!([])),
+        (
+            "tmpfs: '/a:exec'",
+            container("Labels/wsw.tmpfs.~1a"),
+            json!("exec"),
+        ),
+        (
+            "volumes: ['./file:/a']",
+            container("Mounts/0/VolumeOptions/Subpath"),
+            json!("file"),
         ),
         ("gpus: all", container("Labels/wsw.gpus"), json!("all")),
         (
@@ -139,23 +157,19 @@ fn keys_become_fields_and_labels() {
 #[test]
 fn other_keys_are_refused_by_name() {
     for (keys, key) in [
-        ("network_mode: 'service:web'", "network_mode"),
+        ("network_mode: 'container:a'", "network_mode"),
         ("volumes_from: ['container:a']", "volumes_from"),
         ("provider: {type: a}", "provider.type"),
         ("models: [a]", "models"),
-        ("post_start: [{command: a}]", "post_start"),
-        ("mac_address: a", "mac_address"),
+        ("post_start: [{user: a}]", "post_start"),
         ("pid: 'container:a'", "pid"),
-        ("runtime: nvidia", "runtime"),
-        ("tmpfs: '/a:exec'", "tmpfs"),
-        ("volumes: ['./file:/a']", "volumes"),
-        ("volumes: ['./missing:/a:ro']", "volumes"),
+        ("runtime: kata", "runtime"),
+        ("tmpfs: '/a:colour'", "tmpfs"),
         ("ports: ['127.0.0.1:53:53/udp', '53:53']", "ports"),
         (
-            "networks: {default: {ipv6_address: '::1'}}",
-            "networks.default.ipv6_address",
+            "build: {additional_contexts: {a: 'oci-layout://a'}}",
+            "build.additional_contexts.a",
         ),
-        ("build: {ssh: [default]}", "build.ssh"),
     ] {
         let error = spec(keys).unwrap_err();
         assert!(
@@ -169,6 +183,58 @@ fn other_keys_are_refused_by_name() {
     assert_eq!(
         warnings,
         ["services.web.develop: this key has no effect in a swarm"]
+    );
+}
+
+#[test]
+fn paths_within_each_other_share_a_volume() {
+    let mounts = "['./a/b/c:/c', './a/b:/b:ro', './a:/a', '.:/all:ro', '../up:/up']";
+    let stack = translate(
+        &format!("services: {{web: {{image: web, volumes: {mounts}}}}}"),
+        None,
+    )
+    .unwrap();
+    let names: Vec<&str> = stack.paths.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(names, ["./a", "../up"]);
+    let mounts = stack.request.services()[0]
+        .spec()
+        .task()
+        .container()
+        .mounts();
+    let of_first = mounts
+        .iter()
+        .filter(|it| it.source() == stack.paths[0].volume);
+    let shown: Vec<_> = of_first
+        .map(|it| (it.target(), it.volume().subpath(), it.read_only()))
+        .collect();
+    assert_eq!(
+        shown,
+        [
+            ("/c", "b/c", false),
+            ("/b", "b", true),
+            ("/a", "", false),
+            ("/all/a", "", true)
+        ]
+    );
+}
+
+#[test]
+fn routes_of_a_follower_go_to_its_partner() {
+    let text = "services:
+  vpn: {image: a, container_name: tunnel}
+  web: {image: b, network_mode: 'container:tunnel', labels: [wsw.http.port=81]}";
+    let services = part(&translate(text, None).unwrap().request)["Services"].take();
+    let [vpn, web] = [0, 1].map(|at| &services[at]["Spec"]);
+    assert_eq!(
+        (
+            &vpn["Labels"]["wsw.http.port"],
+            &web["Labels"]["wsw.http.port"]
+        ),
+        (&json!("81"), &Value::Null)
+    );
+    assert_eq!(
+        web["TaskTemplate"]["ContainerSpec"]["Labels"]["wsw.network-mode"],
+        "service:app_vpn"
     );
 }
 

@@ -1,0 +1,170 @@
+//! Fills the new volumes that stand for paths of the project, between the plan and the release.
+//!
+//! Invariant: a volume that has files is never written to; the daemon refuses such an import.
+
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
+
+use wsw_api::volume::transfer::{PROJECT_DIGEST, PROJECT_PATH};
+use wsw_engine_types::{node::Node, release::ReleasePlan, service::Service, volume::Volume};
+
+use super::translate::{Earlier, ProjectPath};
+use crate::{
+    Session,
+    client::filters,
+    compose::convert::NAMESPACE,
+    errors::Error,
+    volume::{
+        cluster,
+        contents::{self, Contents},
+        transfer::Transfer,
+    },
+};
+
+/// A volume that is to get local files.
+pub(super) struct Fill<'a> {
+    pub path: &'a ProjectPath,
+    pub contents: Contents,
+    nodes: Vec<String>,
+}
+
+/// Returns what earlier deployments of a stack have made of its paths.
+pub(super) async fn earlier(session: &Session, stack: &str) -> Result<Earlier, Error> {
+    let label = format!("{NAMESPACE}={stack}");
+    let query = [("filters", filters([("label", label.as_str())]))];
+    let mut earlier = Earlier {
+        volumes: cluster::claimed(session).await?,
+        ..Earlier::default()
+    };
+    for service in session
+        .client
+        .get::<Vec<Service>>("/services", &query)
+        .await?
+    {
+        for mount in service.spec().task().container().mounts() {
+            if let Some(path) = mount.volume().labels().get(PROJECT_PATH) {
+                earlier.volumes.insert(mount.source().to_owned());
+                earlier.paths.insert(path.clone());
+            } else if mount.kind() == "bind" && !mount.read_only() {
+                earlier.binds.insert(PathBuf::from(mount.source()));
+            }
+        }
+    }
+    Ok(earlier)
+}
+
+/// Compares the local files with the volumes of a plan. Returns those to fill, and warnings.
+pub(super) async fn survey<'a>(
+    session: &Session,
+    paths: &'a [ProjectPath],
+    plan: &ReleasePlan,
+) -> Result<(Vec<Fill<'a>>, Vec<String>), Error> {
+    let (mut fills, mut warnings) = (Vec::new(), Vec::new());
+    for path in paths.iter().filter(|it| exists(&it.local)) {
+        let (field, name, volume) = (&path.field, &path.name, &path.volume);
+        let lines = plan.data.iter().filter(|it| it.name == *volume);
+        let Some(line) = lines.min_by_key(|it| it.fate == "left") else {
+            continue;
+        };
+        let (mut nodes, mut digests) = (Vec::new(), BTreeSet::new());
+        let homes = match line.fate.as_str() {
+            "per-node" => {
+                warnings.push(format!(
+                    "{field}: each node has its own copy of {name}; on a node that joins later it starts empty"
+                ));
+                ready_nodes(session).await?
+            }
+            _ => vec![line.node_id.clone()],
+        };
+        for node in homes {
+            match (line.fate.as_str(), digest(session, volume, &node).await) {
+                ("new", _) => nodes.push(node),
+                ("per-node", Err(error)) if error.is_not_found() => nodes.push(node),
+                (_, Ok(digest)) => drop(digests.insert(digest)),
+                (_, Err(error)) => warnings.push(format!(
+                    "{field}: {name} cannot be compared with volume {volume}: {error}"
+                )),
+            }
+        }
+        let contents = match contents::of(&path.local) {
+            Ok(contents) => contents,
+            Err(why) if nodes.is_empty() => {
+                warnings.push(format!(
+                    "{field}: {name} cannot be compared with volume {volume}: {why}"
+                ));
+                continue;
+            }
+            Err(why) => {
+                return Err(Error::Plain(format!(
+                    "{field}: {why}\nMake {name} readable, or fill its volume first: sudo wsw volume import {volume} {name}"
+                )));
+            }
+        };
+        // The files of an import from a node have never been those of the client.
+        digests.retain(|it| {
+            it.as_ref()
+                .is_none_or(|it| !it.is_empty() && *it != contents.digest)
+        });
+        if !digests.is_empty() && contents.files > 0 {
+            warnings.push(format!(
+                "{field}: {name} has changed since volume {volume} was filled, and is not sent again. If tasks only read it, mount it with :ro; to replace the volume's files, stop its services and run `wsw volume import --force {volume} {name}`"
+            ));
+        }
+        if !nodes.is_empty() {
+            fills.push(Fill {
+                path,
+                contents,
+                nodes,
+            });
+        }
+    }
+    Ok((fills, warnings))
+}
+
+/// A path that cannot be looked at may exist.
+fn exists(path: &Path) -> bool {
+    path.try_exists().unwrap_or(true)
+}
+
+/// Returns the digest that a volume has from its last import, if it had one.
+async fn digest(session: &Session, volume: &str, node: &str) -> Result<Option<String>, Error> {
+    let (route, query) = (cluster::path(volume) + "/home", [("node", node.to_owned())]);
+    let found: Volume = session.client.get(&route, &query).await?;
+    Ok(found
+        .labels
+        .flatten()
+        .unwrap_or_default()
+        .remove(PROJECT_DIGEST))
+}
+
+async fn ready_nodes(session: &Session) -> Result<Vec<String>, Error> {
+    let mut nodes: Vec<Node> = session.client.get("/nodes", &[]).await?;
+    nodes.retain(|it| it.status().state() == "ready" && it.spec().availability() != "drain");
+    Ok(nodes.iter().map(|it| it.id().to_owned()).collect())
+}
+
+pub(super) async fn all(session: &Session, fills: &[Fill<'_>]) -> Result<(), Error> {
+    let unplaced = fills.iter().find(|it| it.nodes.contains(&String::new()));
+    if let Some(Fill { path, .. }) = unplaced {
+        return Err(Error::Plain(format!(
+            "{}: {} cannot be sent: no node can run its services, or the managers are too old for this.\nNothing was deployed.",
+            path.field, path.name
+        )));
+    }
+    for fill in fills {
+        for node in &fill.nodes {
+            let transfer = Transfer {
+                volume: fill.path.volume.clone(),
+                node: node.clone(),
+                path: fill.path.local.clone(),
+                digest: fill.contents.digest.clone(),
+                ..Transfer::default()
+            };
+            let imported = transfer.import(session).await;
+            imported.map_err(|error| Error::Plain(format!("{error}\nNothing was deployed.")))?;
+        }
+    }
+    Ok(())
+}
