@@ -2,30 +2,11 @@
 //!
 //! A script takes the place of `ssh` and runs the command on this machine.
 
+use crate::harness::ssh::programs;
 use crate::harness::{Node, WSW, newest_docker, run};
 use std::io::{Read, Write};
-use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-
-const SSH: &str = "#!/bin/sh
-while [ \"$1\" != -- ]; do shift; done
-shift 2
-exec sh -c \"$*\"
-";
-
-/// Directory of a machine that has `wsw` under these names, and the script.
-pub(crate) fn programs(node: &Node, names: &[&str]) -> PathBuf {
-    let directory = node.directory().join(names.concat());
-    std::fs::create_dir(&directory).unwrap();
-    for name in names {
-        symlink(*WSW, directory.join(name)).unwrap();
-    }
-    let ssh = directory.join("ssh");
-    std::fs::write(&ssh, SSH).unwrap();
-    std::fs::set_permissions(&ssh, PermissionsExt::from_mode(0o755)).unwrap();
-    directory
-}
 
 #[test]
 fn dial_stdio_passes_requests_and_answers() {

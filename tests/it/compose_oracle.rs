@@ -59,11 +59,32 @@ const DIFFERENCES: &[Difference] = &[
     differs("accepted", "models", "", REFUSED),
     differs("accepted", "services.models", "", REFUSED),
     differs("accepted", "services.provider", "", REFUSED),
+    differs("accepted", "networks.driver", "macvlan", REFUSED),
+    differs("accepted", "secrets", "driver: vault", REFUSED),
+    differs("build", "services.build.labels", "", ""),
     differs("edits", "services.depends_on.restart", "", "no"),
+    differs("edits", "services.restart", "has ended", "1"),
     differs("edits", "services.volumes", "local edit", "first"),
+    differs("files", "configs.file", "owner and mode", "/of_file 0:0 444"),
+    differs("files", "secrets.file", "owner and mode", "/run/secrets/of_file 0:0 444"),
+    differs("files", "services.tmpfs", "over a directory", "/seeded 0:0 1777 | 0"),
+    differs("host", "services.cpu_period", "", "100000"),
+    differs("host", "services.deploy.resources.reservations.memory", "", "0"),
+    differs("host", "services.mem_reservation", "", "0"),
+    differs("lifecycle", "services.restart", "default, exits with 3", "started 2, running 1"),
     differs("lifecycle", "services.healthcheck", "an unhealthy container", "no"),
     differs("lifecycle", "services.restart", "files of the container", "no"),
     differs("names", "services.networks.ipv4_address", "is on an interface", "no"),
+    differs("rare", "services.annotations", "", ""),
+    differs("rare", "services.external_links", "alias", "no"),
+    differs("rare", "services.mac_address", "", "no"),
+    differs("rare", "services.mem_swappiness", "", "no"),
+    differs("rare", "services.networks.driver_opts", "", "no"),
+    differs("rare", "services.networks.interface_name", "", "no"),
+    differs("rare", "services.networks.ipv6_address", "", "no"),
+    differs("rare", "services.networks.link_local_ips", "", "no"),
+    differs("rare", "services.networks.mac_address", "", "no"),
+    differs("rare", "services.oom_kill_disable", "", "oom_kill_disable 0"),
 ];
 
 /// Values by key and description.
@@ -166,7 +187,7 @@ fn play_on_wsw(case: &str, recording: &Path) {
     cluster.set_heartbeat("10s");
     let manager = &cluster.manager;
     let engines: Vec<String> = cluster.nodes().map(Node::host).collect();
-    let ssh = crate::api_ssh::programs(manager, &["wsw"]);
+    let ssh = crate::harness::ssh::programs(manager, &["wsw"]);
     let path = format!("{}:{}", ssh.display(), std::env::var("PATH").unwrap());
     let mut command = script(case, manager.directory(), &engines.join(" "));
     command

@@ -385,7 +385,7 @@ fn deploys_over_ssh() {
     project.write("Dockerfile", "FROM eon01/infinite\nCOPY Dockerfile /sent");
     let path = format!(
         "{}:/usr/bin:/bin",
-        crate::api_ssh::programs(node, &["wsw"]).display()
+        crate::harness::ssh::programs(node, &["wsw"]).display()
     );
     let deploy = || {
         let mut command = node.client(

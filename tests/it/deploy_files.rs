@@ -2,7 +2,7 @@
 //!
 //! `WSW_COMPOSE_FILES` may name a file with the paths of more Compose files, one a line.
 
-use crate::harness::{Node, Prerequisite, Run, Setup, WSW, docker_compose, require, run};
+use crate::harness::{Node, Prerequisite, Run, Setup, WSW, docker_compose, require, run, ssh};
 use serde_json::{Map, Value};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -153,31 +153,55 @@ fn refuses_what_compose_refuses() {
     }
 }
 
-/// Says for one public file whether Compose and wsw resolve it equally, and what a dry run makes of it.
-/// None if Compose refuses it.
-fn judge(node: &Node, file: &str) -> Option<(bool, &'static str)> {
+/// Says for one public file whether Compose and wsw resolve it equally, and whether a dry run over ssh accepts
+/// it. None if Compose refuses it.
+fn judge(node: &Node, file: &str) -> Option<(bool, bool)> {
     let (directory, flags) = (Path::new(file).parent()?, ["-p", "app", "-f", file]);
     let runs = Some(both(directory, &flags)).filter(|runs| runs[0].code == 0)?;
+    create_external_objects(node, &serde_json::from_str(&runs[0].out).unwrap());
     let found = if runs[1].code == 0 {
         compare(runs)
     } else {
         vec![runs[1].err.clone()]
     };
     found.iter().for_each(|it| println!("differs {file}: {it}"));
-    let planned = node.wsw(&[&["deploy", "--dry-run"], &flags[..]].concat());
-    let error = planned.err.lines().last().unwrap_or_default();
-    let sections = ["services.", "networks.", "volumes.", "secrets.", "configs."];
-    let outcome = match planned.code {
-        0 => return Some((found.is_empty(), "accepted")),
-        _ if sections.iter().any(|it| error.starts_with(it)) => "named",
-        _ => "other",
-    };
-    println!("{outcome} {file}: {error}");
-    Some((found.is_empty(), outcome))
+    let mut command = ssh::client(node, &["deploy", "--dry-run"]);
+    let planned = run(command
+        .args(flags)
+        .current_dir(directory)
+        .env("PWD", directory));
+    if planned.code != 0 {
+        println!(
+            "refused {file}: {}",
+            planned.err.lines().last().unwrap_or_default()
+        );
+    }
+    Some((found.is_empty(), planned.code == 0))
+}
+
+/// Creates what a project needs with Compose, too. An earlier project may have done so.
+fn create_external_objects(node: &Node, model: &Value) {
+    for (section, command) in [
+        (
+            "networks",
+            "network create --driver overlay --attachable NAME",
+        ),
+        ("volumes", "volume create NAME"),
+        ("secrets", "secret create NAME /etc/passwd"),
+        ("configs", "config create NAME /etc/passwd"),
+    ] {
+        let objects = model[section].as_object().into_iter().flat_map(Map::values);
+        for name in objects
+            .filter(|it| it["external"] == true)
+            .filter_map(|it| it["name"].as_str())
+        {
+            node.line(&command.replace("NAME", name));
+        }
+    }
 }
 
 #[test]
-fn public_files_are_accepted_or_refused_for_a_key() {
+fn public_files_are_accepted_over_ssh() {
     let list = std::env::var("WSW_COMPOSE_FILES").unwrap_or_default();
     require!(Prerequisite::Path(
         list.clone().into(),
@@ -190,6 +214,7 @@ fn public_files_are_accepted_or_refused_for_a_key() {
         proxy: Some("http://127.0.0.1:1".into()),
         ..Setup::default()
     });
+    ssh::programs(node, &["wsw"]);
     // Most of the time passes between the attempts to reach one.
     let all: Vec<_> = std::thread::scope(|scope| {
         let parts = files.chunks(files.len().div_ceil(32));
@@ -204,11 +229,8 @@ fn public_files_are_accepted_or_refused_for_a_key() {
             .flat_map(|it| it.join().unwrap())
             .collect()
     });
-    let [accepted, named] =
-        ["accepted", "named"].map(|outcome| all.iter().filter(|it| it.1 == outcome).count());
     let (valid, equal) = (all.len(), all.iter().filter(|it| it.0).count());
-    println!(
-        "of {valid} valid files: {equal} resolved equally, {accepted} accepted, {named} refused for a key"
-    );
-    assert!((accepted + named) * 100 >= valid * 99);
+    let accepted = all.iter().filter(|it| it.1).count();
+    println!("of {valid} valid files: {equal} resolved equally, {accepted} accepted");
+    assert!(accepted * 100 >= valid * 98);
 }

@@ -21,7 +21,12 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 23] = [
+const PARSED_ONLY: [(&str, &str); 25] = [
+    (
+        "/var/lib/docker/",
+        "needs dockerd; `moving_manual.rs` runs it",
+    ),
+    ("--with-registry-auth -c stack.yml", "follows that"),
     ("wsw-alerts", "would send to other machines"),
     ("wsw alert test", "would send to other machines"),
     ("--backup-to", "needs the reader's repository"),
@@ -169,7 +174,13 @@ fn commands_of_all_pages_work_in_order() {
     let ports = PORTS.map(|typed| (typed, free_tcp_port().to_string()));
     let (mut of_docker, mut unused) = (0, PARSED_ONLY.to_vec());
     for (_, text) in pages().iter().filter(|(name, _)| {
-        ![README, TUTORIAL, crate::deploy_manual::PAGE].contains(&name.as_str())
+        ![
+            README,
+            TUTORIAL,
+            crate::deploy_manual::PAGE,
+            crate::moving_manual::COMPOSE_PAGE,
+        ]
+        .contains(&name.as_str())
     }) {
         for (name, content) in shown_files(text) {
             let content = with_free_ports(&content, &ports);

@@ -43,6 +43,7 @@ mod remains;
 pub mod root_authority;
 pub mod shop;
 pub mod spin;
+pub mod ssh;
 mod stateful;
 mod terminal;
 pub mod untrusted_peer;

@@ -45,6 +45,15 @@ impl Project {
         command
     }
 
+    /// The same as from another machine, with a script in the place of ssh.
+    pub fn over_ssh(&self, node: &Node, arguments: &str) -> Command {
+        let mut command = super::ssh::client(node, &["deploy"]);
+        command
+            .args(arguments.split_whitespace())
+            .current_dir(self.path());
+        command
+    }
+
     pub fn deploy(&self, node: &Node) -> Run {
         run(&mut self.command(node, "--yes"))
     }

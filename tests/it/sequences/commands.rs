@@ -33,6 +33,11 @@ pub const COMMANDS: &[Command] = &[
     (2, restore),
     (2, back_up_swarm),
     (2, restore_swarm),
+    (2, other_mode),
+    (3, other_network),
+    (1, other_secret),
+    (2, run_once),
+    (2, export_and_import),
 ];
 
 pub const FAULTS: &[Command] = &[(12, |_| {}), (2, cut), (2, kill_daemon), (1, lose_power)];
@@ -87,6 +92,35 @@ fn other_replicas(it: &mut Operator) {
 fn other_helper(it: &mut Operator) {
     it.file.helper = [None, Some("rows"), Some("files")][it.dice.below(3)];
     deploy(it, it.file);
+}
+
+fn other_mode(it: &mut Operator) {
+    it.file.is_global = !it.file.is_global;
+    other_helper(it);
+}
+
+fn other_network(it: &mut Operator) {
+    it.file.network = it.file.network.wrapping_add(1);
+    deploy(it, it.file);
+}
+
+fn other_secret(it: &mut Operator) {
+    it.file.secret += 1;
+    deploy(it, it.file);
+}
+
+fn run_once(it: &mut Operator) {
+    let line = format!("service run --entrypoint true app_db{}", it.file.db.name);
+    it.type_on(0, &line, Duration::from_secs(5));
+}
+
+/// Without `--force` an import replaces no files.
+fn export_and_import(it: &mut Operator) {
+    let (volume, directory) = (VOLUMES[it.dice.below(2)], tempfile::tempdir().unwrap());
+    let path = directory.path().display();
+    if it.wsw(&format!("volume export -q {volume} {path}")).code == 0 {
+        it.wsw(&format!("volume import -q {volume} {path}"));
+    }
 }
 
 fn roll_stack_back(it: &mut Operator) {

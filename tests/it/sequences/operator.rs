@@ -39,6 +39,11 @@ pub struct File {
     pub replicas: usize,
     /// Volume of a further service.
     pub helper: Option<&'static str>,
+    /// The helper is a global service.
+    pub is_global: bool,
+    /// Each step changes the subnet of the network or its name, in turn.
+    pub network: u8,
+    pub secret: u32,
 }
 
 impl File {
@@ -66,12 +71,24 @@ impl File {
             let keys = format!(
                 "image: eon01/infinite, volumes: ['{volume}:/data'], stop_grace_period: 700ms"
             );
-            text += &service("helper", Service::default(), &keys);
+            // It publishes the port that `web` gets with its next name.
+            let port = FIRST_PORT + (self.web.name + 1) % NAMES;
+            let keys = format!("{keys}, ports: ['{port}:80'], secrets: [word]");
+            let mode = if self.is_global {
+                "global"
+            } else {
+                "replicated"
+            };
+            let settings = format!("{{<<: *fast, mode: {mode}}}");
+            text += &service("helper", Service::default(), &keys).replace("*fast", &settings);
         }
         // The tests share a slow machine.
         let labels = "wsw.volume.backup.pause: 1m";
+        let (name, subnet, secret) = (self.network / 2, self.network.div_ceil(2) % 2, self.secret);
         format!(
-            "services:\n{text}volumes:
+            "services:\n{text}secrets: {{word: {{content: '{secret}'}}}}
+networks: {{default: {{name: app_{name}, ipam: {{config: [{{subnet: 10.77.{subnet}.0/24}}]}}}}}}
+volumes:
   rows: {{labels: {{{labels}}}}}
   files: {{labels: {{{labels}, wsw.volume.move: drain}}}}"
         )

@@ -35,8 +35,8 @@ services:
       - sh
       - -c
       - |
-        until own=$$(nslookup -type=a own-name. | sed -n 's/^Address: //p' | grep .); do usleep 100000; done
-        exec httpd -f -p "$$own:80" -h /www
+        own=$$(ping -c1 -W1 own-name | sed -n '1s/.*(\(.*\)).*/\1/p')
+        exec httpd -f -p "$${own:?}:80" -h /www
     healthcheck: {<<: *checks, test: get own-name}
   left: {<<: *box, healthcheck: {<<: *checks, test: get right}}
   right: {<<: *box, healthcheck: {<<: *checks, test: get left}}
