@@ -91,3 +91,36 @@ measure_move() {
   for round in 1 2; do await 0.05 is_idle "$round"; done
   end_swarm
 }
+
+# Sends 1 GiB from the network of one node to another node, with wsw and with rsync, over the same ssh server.
+measure_import() {
+  local round begin imports=() rsyncs=() source=$base/source
+  have rsync || install_packages rsync
+  fetch_sshd
+  swarm 1 1
+  start_ssh 1
+  mkdir -p "$source" "$base/bin" && fill "$source" 64
+  cat >"$base/bin/ssh" <<SCRIPT
+#!/bin/bash
+# The server's user has neither this wsw nor its socket.
+exec $(command -v ssh) -i $base/key -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=error \\
+  "\${@/#*dial-stdio*/$wsw -H unix://$base/1/s system dial-stdio}"
+SCRIPT
+  chmod +x "$base/bin/ssh"
+  sync && sleep 2 # An import reads files again that are younger than this.
+  for round in $(seq "${ROUNDS:-5}"); do
+    sync && begin=$(now)
+    inside 2 rsync -aHXS --fsync -e "$base/bin/ssh" "$source/" "10.78.0.1:$base/copy"
+    rsyncs+=($(($(now) - begin)))
+    rm -rf "$base/copy"
+    sync && begin=$(now)
+    inside 2 env "PATH=$base/bin:$PATH" "$wsw" -H ssh://10.78.0.1 volume import -q "data$round" "$source" >/dev/null
+    imports+=($(($(now) - begin)))
+    rm -rf "${base:?}/1/d/volumes/data$round/_data"/*
+  done
+  stop_ssh
+  middle() { printf '%s\n' "$@" | median; }
+  row "import of 1 GiB, wsw : rsync, both over ssh" "$(awk -v a="$(middle "${imports[@]}")" -v b="$(middle "${rsyncs[@]}")" 'BEGIN { printf "%.2f (%.1f : %.1f s)", a / b, a / 1e9, b / 1e9 }')"
+  rm -rf "$source"
+  end_swarm
+}
