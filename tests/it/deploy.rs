@@ -394,12 +394,6 @@ fn deploys_over_ssh() {
         );
         run(command.current_dir(project.path()).env("PATH", &path))
     };
-    let refused = deploy().failed();
-    assert!(
-        refused.contains("services.web.volumes: data is on this machine"),
-        "{refused}"
-    );
-    project.compose("services: {web: {build: ., deploy: *fast}}");
     deploy().ok();
     assert!(
         Container::only(node, "app_web")

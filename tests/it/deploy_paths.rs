@@ -140,9 +140,14 @@ fn path_keeps_its_volume_when_others_come_and_go(kind: Kind) {
     wait_content(&rows, "ab");
     wait_content(&files, "b");
 
+    node.line("stack rm --detach=false app").ok();
+    deploy(&project, node).ok();
+    wait_content(&rows, "abb");
+    wait_content(&files, "bb");
+
     project.compose(&file("c", "./all/files:/files", &["/files/log"]));
     deploy(&project, node).ok();
-    wait_content(&files, "bc");
+    wait_content(&files, "bbc");
 }
 
 #[test]
@@ -163,6 +168,36 @@ fn files_of_a_deployment_on_the_node_are_not_replaced_unasked() {
         .ok();
     deploy(&on_laptop, node).ok();
     wait_content(&node.volume(&volume(node, "app_data-")).join("log"), "aa");
+}
+
+#[test]
+fn volume_is_not_exchanged_for_the_local_files() {
+    require!(Root);
+    let cluster = swarm(Kind::Container);
+    let node = &cluster.manager;
+    let keys = "image: eon01/infinite, deploy: *fast";
+    let project = Project::new(&format!(
+        "services:
+  writer: {{{keys}, profiles: [all], volumes: ['./inbox:/inbox', './state:/state']}}
+  reader: {{{keys}, volumes: ['./inbox:/inbox:ro']}}"
+    ));
+    project.write("inbox/done", "");
+    project.write("state", "");
+    let deploy_all = || run(&mut project.over_ssh(node, "--yes --profile all")).ok();
+    let inbox = || node.line("service exec app_reader busybox ls /inbox").ok();
+    deploy_all();
+    node.line("service exec app_writer busybox rm /inbox/done").ok();
+    assert!(
+        deploy(&project, node)
+            .ok()
+            .ends_with("Nothing to change.\n")
+    );
+    node.line("stack rm --detach=false app").ok();
+    let (state, other) = (volume(node, "app_state-"), project.write("state.bak", ""));
+    let refused = node.line(&format!("volume import -f {state} {}", other.display()));
+    assert!(refused.failed().contains("has to be named state"));
+    deploy_all();
+    assert_eq!(inbox(), "");
 }
 
 fn count_files(directory: &Path) -> u64 {

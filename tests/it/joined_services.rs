@@ -117,6 +117,11 @@ fn failing_hook_fails_the_start_and_does_not_prevent_the_stop() {
     assert!(error.contains("hook 1 exited with 1"), "{error}");
     project.compose(&file("pre_stop"));
     project.deploy(node).ok();
+    assert!(
+        node.line("restart app_a.1")
+            .failed()
+            .contains("wsw service restart")
+    );
     node.line("stack rm --detach=false app").ok();
     assert_eq!(node.line("ps -q").ok(), "");
 }

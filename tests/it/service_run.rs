@@ -3,8 +3,12 @@
 use crate::harness::gateway::{Kind, for_each_kind};
 use crate::harness::overlay::tun;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Net, Node, Root, WSW, require, run_with_input, until_value};
+use crate::harness::{Cluster, Net, Node, Root, WSW, require, run_with_input, ssh, until_value};
+use rustix::process::{Pid, Signal, kill_process_group};
+use std::io::{BufRead, BufReader};
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Stdio;
 
 for_each_kind!(task_has_the_secrets_and_volumes_of_its_service);
 
@@ -75,4 +79,21 @@ fn task_reaches_services_and_gets_no_requests() {
     let missing = node.line("service run app_web no-such-program");
     assert!(missing.failed().contains("no-such-program"));
     wait_only(node, "app_api\napp_web\n");
+
+    // Ctrl-C of a terminal goes to all processes of the client, also to its ssh.
+    let script = "trap 'echo caught' INT; echo ready; while :; do usleep 50000; done";
+    let mut client = ssh::client(node, &["service", "run", "app_web", "sh", "-c", script]);
+    let mut client = client
+        .process_group(0)
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
+    assert_eq!(lines.next().unwrap().unwrap(), "ready");
+    kill_process_group(Pid::from_child(&client), Signal::INT).unwrap();
+    assert_eq!(lines.next().unwrap().unwrap(), "caught");
+    client.kill().unwrap();
+    client.wait().unwrap();
+    node.line("stack rm --detach=false app").ok();
+    wait_only(node, "");
 }

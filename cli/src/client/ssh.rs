@@ -80,6 +80,11 @@ impl Ssh {
 
     fn command(&self, line: String) -> Command {
         let mut command = Command::new("ssh");
+        // The terminal sends Ctrl-C to ssh too, while it is meant for a container.
+        if crate::platform::forwards_signals() {
+            command = Command::new("sh");
+            command.args(["-c", r#"trap '' INT QUIT; exec ssh "$@""#, "sh"]);
+        }
         command.args(self.arguments()).arg(line);
         command
     }

@@ -8,13 +8,14 @@ use std::{
 };
 
 use wsw_api::volume::transfer::{PROJECT_DIGEST, PROJECT_PATH};
-use wsw_engine_types::{node::Node, release::ReleasePlan, service::Service, volume::Volume};
+use wsw_archive::mirror::ONE_FILE;
+use wsw_engine_types::{Map, node::Node, release::ReleasePlan, service::Service, volume::Volume};
 
 use super::translate::{Earlier, ProjectPath};
 use crate::{
     Session,
     client::filters,
-    compose::convert::NAMESPACE,
+    compose::convert::{NAMESPACE, Namespace},
     errors::Error,
     volume::{
         cluster,
@@ -38,6 +39,7 @@ pub(super) async fn earlier(session: &Session, stack: &str) -> Result<Earlier, E
         volumes: cluster::claimed(session).await?,
         ..Earlier::default()
     };
+    let mut mounted = BTreeSet::new();
     for service in session
         .client
         .get::<Vec<Service>>("/services", &query)
@@ -47,12 +49,39 @@ pub(super) async fn earlier(session: &Session, stack: &str) -> Result<Earlier, E
             if let Some(path) = mount.volume().labels().get(PROJECT_PATH) {
                 earlier.volumes.insert(mount.source().to_owned());
                 earlier.paths.insert(path.clone());
+                mounted.insert(mount.source().to_owned());
+                let writer = (service.spec().name().to_owned(), path.clone());
+                earlier
+                    .writers
+                    .extend((!mount.read_only()).then_some(writer));
             } else if mount.kind() == "bind" && !mount.read_only() {
                 earlier.binds.insert(PathBuf::from(mount.source()));
             }
         }
     }
+    // After `stack rm` only the volume itself knows its path.
+    let unmounted = earlier.volumes.difference(&mounted);
+    for volume in unmounted.filter(|it| may_be_of_path(stack, it)) {
+        match labels(session, volume, "").await {
+            Ok(mut labels) => earlier.paths.extend(labels.remove(PROJECT_PATH)),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => super::release::warn(&[format!(
+                "volume {volume} may have newer files of a path within another one, and cannot be asked: {error}"
+            )]),
+        }
+    }
     Ok(earlier)
+}
+
+/// True for a name such as `shop_data-3fa81c`.
+fn may_be_of_path(stack: &str, volume: &str) -> bool {
+    let key = Namespace(stack).descope(volume);
+    let digest = key
+        .trim_end_matches(ONE_FILE)
+        .rsplit('-')
+        .next()
+        .unwrap_or_default();
+    key != volume && digest.len() == 6 && digest.chars().all(|it| it.is_ascii_hexdigit())
 }
 
 /// Compares the local files with the volumes of a plan. Returns those to fill, and warnings.
@@ -79,7 +108,13 @@ pub(super) async fn survey<'a>(
             _ => vec![line.node_id.clone()],
         };
         for node in homes {
-            match (line.fate.as_str(), digest(session, volume, &node).await) {
+            let labels = labels(session, volume, &node).await;
+            match (line.fate.as_str(), labels.map(|mut it| it.remove(PROJECT_DIGEST))) {
+                // Its tasks may have removed all files since it was filled.
+                (_, Ok(Some(digest))) => drop(digests.insert(Some(digest))),
+                ("per-node", Err(Error::Daemon { status: 409, .. })) => warnings.push(format!(
+                    "{field}: {name} STARTS EMPTY on all nodes but the home of volume {volume}; to fill it there, run `wsw volume release {volume}` first"
+                )),
                 ("new", _) => nodes.push(node),
                 ("per-node", Err(error)) if error.is_not_found() => nodes.push(node),
                 (_, Ok(digest)) => drop(digests.insert(digest)),
@@ -120,6 +155,7 @@ pub(super) async fn survey<'a>(
             });
         }
     }
+    warnings.dedup();
     Ok((fills, warnings))
 }
 
@@ -128,15 +164,11 @@ fn exists(path: &Path) -> bool {
     path.try_exists().unwrap_or(true)
 }
 
-/// Returns the digest that a volume has from its last import, if it had one.
-async fn digest(session: &Session, volume: &str, node: &str) -> Result<Option<String>, Error> {
+/// Returns the labels of a volume on a node, or else on its home.
+async fn labels(session: &Session, volume: &str, node: &str) -> Result<Map, Error> {
     let (route, query) = (cluster::path(volume) + "/home", [("node", node.to_owned())]);
     let found: Volume = session.client.get(&route, &query).await?;
-    Ok(found
-        .labels
-        .flatten()
-        .unwrap_or_default()
-        .remove(PROJECT_DIGEST))
+    Ok(found.labels.flatten().unwrap_or_default())
 }
 
 async fn ready_nodes(session: &Session) -> Result<Vec<String>, Error> {

@@ -87,6 +87,10 @@ pub fn keep_access(before: &Metadata, file: &File) -> io::Result<()> {
     file.set_permissions(before.permissions())
 }
 
+pub fn forwards_signals() -> bool {
+    false
+}
+
 pub fn owner(_: &Metadata) -> Option<(u32, u32)> {
     None
 }

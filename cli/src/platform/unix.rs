@@ -5,6 +5,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, fchown};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustix::process::{Signal as ProcessSignal, kill_current_process_group};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
@@ -58,8 +59,16 @@ impl WindowChanges {
     }
 }
 
+static FORWARDS_SIGNALS: AtomicBool = AtomicBool::new(false);
+
+/// True after a call of [`forwarded_signals`].
+pub fn forwards_signals() -> bool {
+    FORWARDS_SIGNALS.load(Ordering::Relaxed)
+}
+
 /// Catches signals for a task and sends their names.
 pub fn forwarded_signals() -> io::Result<mpsc::Receiver<&'static str>> {
+    FORWARDS_SIGNALS.store(true, Ordering::Relaxed);
     let (send, receive) = mpsc::channel(FORWARDED.len());
     for (name, kind) in FORWARDED {
         let (mut signals, send) = (signal(kind)?, send.clone());

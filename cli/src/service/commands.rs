@@ -23,6 +23,7 @@ const RUN: &[Flag] = &[
     Flag::list("env", "Set environment variables").short('e'),
     Flag::list("env-file", "Read in a file of environment variables"),
     Flag::boolean("interactive", "Pass STDIN to the command").short('i'),
+    Flag::boolean("rm", "Remove the task when it exits, which is always done"),
     Flag::boolean("tty", "Allocate a pseudo-TTY").short('t'),
     Flag::string(
         "user",

@@ -19,6 +19,15 @@ use crate::{
     output,
 };
 
+/// States in which a task can have its volumes mounted.
+const LIVE_STATES: [&str; 6] = [
+    "assigned",
+    "accepted",
+    "preparing",
+    "ready",
+    "starting",
+    "running",
+];
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Replaces all tasks, by the service's settings for updates.
@@ -49,9 +58,7 @@ pub async fn stop(session: Session, matches: Matches) -> Result<(), Error> {
 async fn is_stopping(session: &Session, service: &str) -> Result<bool, Error> {
     let query = [("filters", filters([("service", service)]))];
     let mut tasks: Vec<Task> = session.client.get("/tasks", &query).await?;
-    tasks.retain(|it| {
-        ["starting", "running"].contains(&it.status().state()) && it.desired() != "running"
-    });
+    tasks.retain(|it| LIVE_STATES.contains(&it.status().state()) && it.desired() != "running");
     let nodes: Vec<Node> = match tasks.is_empty() {
         true => Vec::new(),
         false => session.client.get("/nodes", &[]).await?,

@@ -123,7 +123,12 @@ fn copy(original: &ServiceSpec, node: Option<&str>) -> ServiceSpec {
     labels.insert(ONE_OFF.into(), name.into());
     // As with Compose, the anonymous volumes are new ones.
     let mounts = container.mounts.get_or_insert_default();
-    mounts.retain(|mount| !mount.volume().labels().contains_key(NAMED));
+    for mount in mounts
+        .iter_mut()
+        .filter(|it| it.volume().labels().contains_key(NAMED))
+    {
+        (mount.source, mount.volume) = (None, None);
+    }
     for source in mounts.iter_mut().filter_map(|it| it.source.as_mut()) {
         *source = source.replace("{{.Service.Name}}", name);
     }

@@ -2,10 +2,17 @@
 
 use std::time::Duration;
 
+use wsw_api::host_labels::ONE_OFF;
 use wsw_engine_types::{network::Network, payload::Secret, service::Service, task::Task};
 
 use super::{check_name, list::owned_services, of_stack, of_stack_if_known};
-use crate::{Session, args::Matches, client::escape, errors::Error, output};
+use crate::{
+    Session,
+    args::Matches,
+    client::{escape, filters},
+    errors::Error,
+    output,
+};
 
 /// Final states of a task.
 const TERMINAL_STATES: [&str; 6] = [
@@ -37,7 +44,17 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 /// Removes a stack. The outer error aborts the command; the inner one is reported after all stacks.
 async fn remove(session: &Session, stack: &str, detach: bool) -> Result<Result<(), Error>, Error> {
     let client = &session.client;
-    let services = owned_services(session, stack).await?;
+    let mut services = owned_services(session, stack).await?;
+    // The tasks of `service run` use its networks and secrets.
+    let is_one_off = |it: &Service| {
+        let origin = it.spec().task().container().labels().get(ONE_OFF);
+        origin.is_some_and(|name| services.iter().any(|own| own.spec().name() == name))
+    };
+    let mut one_offs: Vec<Service> = client
+        .get("/services", &[("filters", filters([("name", stack)]))])
+        .await?;
+    one_offs.retain(is_one_off);
+    services.append(&mut one_offs);
     let networks: Vec<Network> = of_stack(client, "/networks", stack).await?;
     let secrets: Vec<Secret> = of_stack_if_known(client, "/secrets", stack).await?;
     let configs: Vec<Secret> = of_stack_if_known(client, "/configs", stack).await?;

@@ -5,12 +5,16 @@ use std::{
     cell::{Cell, RefCell},
     io::{self, Write},
     path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use hyper_util::rt::TokioIo;
 use serde_json::json;
-use tokio::io::AsyncWrite;
+use tokio::{io::AsyncWrite, sync::oneshot};
 use tokio_util::io::SyncIoBridge;
 use wsw_api::volume::transfer::PROJECT_DIGEST;
 use wsw_archive::mirror::{self, Observer};
@@ -27,6 +31,9 @@ use crate::{
 
 /// Time between two lines of progress, on a terminal and in a log.
 const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
+
+/// Time for which an interrupted export is waited for.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A copy between a volume and a directory.
 #[derive(Default)]
@@ -131,9 +138,12 @@ impl Transfer {
             connection => connection?,
         };
         let (input, output) = tokio::io::split(TokioIo::new(connection));
-        let input = Box::new(SyncIoBridge::new(input));
+        let input = SyncIoBridge::new(input);
         let output = Box::new(Closing(SyncIoBridge::new(output)));
-        let copied = tokio::task::spawn_blocking(move || {
+        let (interrupted, (done, mut copied)) =
+            (Arc::new(AtomicBool::new(false)), oneshot::channel());
+        let input = Box::new(Interruptible(input, Arc::clone(&interrupted)));
+        let copy = move || {
             let progress = Progress::new(self.volume, self.pause, self.quiet);
             let aside = match self.is_on_node {
                 true => mirror::supervise(input, output, &progress)?,
@@ -141,8 +151,19 @@ impl Transfer {
             };
             progress.show("copied");
             Ok(aside)
-        });
-        let copied = copied.await.unwrap_or_else(|it| Err(io::Error::other(it)));
+        };
+        // A thread that the exit does not wait for: it may be reading the terminal.
+        std::thread::Builder::new().spawn(move || drop(done.send(copy())))?;
+        let copied = tokio::select! {
+            copied = &mut copied => copied,
+            // An export removes its incomplete files. For an import the daemon does.
+            _ = tokio::signal::ctrl_c(), if action == "export" => {
+                interrupted.store(true, Ordering::Relaxed);
+                let late = |_| Error::Plain(format!("{failed}: interrupted; the directory may be incomplete"));
+                tokio::time::timeout(CLEANUP_TIMEOUT, copied).await.map_err(late)?
+            }
+        };
+        let copied: io::Result<_> = copied.unwrap_or_else(|it| Err(io::Error::other(it)));
         copied.map_err(|error| Error::Plain(format!("{failed}: {}", os_text(&error))))
     }
 }
@@ -168,13 +189,17 @@ pub async fn import(session: Session, matches: Matches) -> Result<(), Error> {
     let mut transfer = Transfer::of(&matches)?;
     transfer.replaces = matches.on("force");
     if !transfer.is_on_node {
+        if transfer.path.is_file() && !transfer.volume.ends_with(mirror::ONE_FILE) {
+            let path = transfer.path.display();
+            return Err(Error::Plain(format!("{path} is not a directory")));
+        }
         let found = contents::of(&transfer.path);
         transfer.digest = found.map_err(Error::Plain)?.digest;
     }
     let (name, node) = (transfer.volume.clone(), transfer.node.clone());
     if let Some(aside) = transfer.import(&session).await? {
         output::warn(&format!(
-            "The earlier files are kept in the directory {aside}, among the volumes in the node's data root."
+            "The earlier files are kept as {aside} on the volume's node; `wsw volume rm {aside}` there deletes them."
         ));
     }
     // Without a claim, a service could get an empty volume of this name on another node.
@@ -202,6 +227,18 @@ pub async fn export(session: Session, matches: Matches) -> Result<(), Error> {
         );
     }
     output::line(&name)
+}
+
+/// Fails once the flag is set.
+struct Interruptible<R>(R, Arc<AtomicBool>);
+
+impl<R: io::Read> io::Read for Interruptible<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.1.load(Ordering::Relaxed) {
+            true => Err(io::Error::other("interrupted")),
+            false => self.0.read(buffer),
+        }
+    }
 }
 
 /// Closes its direction of the connection when it is dropped.

@@ -264,7 +264,9 @@ impl Mounts {
             Volumes::set_initial_owner(data, user.uid, user.gid)
                 .map_err(|e| Error::io(format_args!("chown volume {name}"), &e))?;
         }
-        source::create_subpath(directory, &options);
+        if !name.ends_with(wsw_archive::mirror::ONE_FILE) {
+            source::create_subpath(directory, &options);
+        }
         let source = source::volume(name, directory, &options.subpath)?;
         if !source.is_directory() && !source.is_file() {
             let why = format!(

@@ -10,6 +10,7 @@ use std::io::Read;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
 use wsw_api::runtime::{Error, Result};
+use wsw_api::volume::transfer::PROJECT_PATH;
 use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 use wsw_archive::files;
 
@@ -92,6 +93,15 @@ impl Volumes {
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
             // Its files may be on a device that the lost options named.
             return Err(Error::Invalid(disk::damage(&self.directory, &name)));
+        }
+        // An import may have created the volume. A later deployment finds it by this label.
+        if let Some((meta, path)) = state.volumes.get_mut(&name).zip(labels.get(PROJECT_PATH))
+            && !is_damaged
+            && !meta.labels.contains_key(PROJECT_PATH)
+        {
+            meta.labels.insert(PROJECT_PATH.into(), path.clone());
+            disk::repair(&self.directory, &name, meta)
+                .map_err(|e| Error::io(format_args!("label volume {name}"), &e))?;
         }
         let meta = match state.volumes.get(&name) {
             Some(meta) if !is_damaged || user.is_some() => meta.clone(),

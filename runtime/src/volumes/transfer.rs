@@ -17,7 +17,7 @@ use std::path::Path;
 use std::time::Instant;
 use wsw_api::mount::volume_name;
 use wsw_api::standalone::names::container_id;
-use wsw_api::volume::transfer::{Direction, Transfer};
+use wsw_api::volume::transfer::{Direction, PROJECT_PATH, Transfer};
 use wsw_archive::mirror::{self, Reply, Sender};
 
 impl Volumes {
@@ -135,6 +135,16 @@ impl Volumes {
         let plain = |meta: &&mut Meta| Kind::read(&meta.options) == Ok(Kind::Plain);
         let meta = state.volumes.get_mut(name).filter(plain);
         let meta = meta.ok_or_else(|| io::Error::other("the volume was replaced meanwhile"))?;
+        let path = meta
+            .labels
+            .get(PROJECT_PATH)
+            .filter(|_| name.ends_with(mirror::ONE_FILE));
+        if let Some(file) = path.and_then(|it| it.rsplit('/').next())
+            && !copy.path().join(disk::DATA).join(file).is_file()
+        {
+            let why = format!("the volume stands for one file, which has to be named {file}");
+            return Err(io::Error::other(why));
+        }
         let aside = disk::exchange(&self.directory, name, copy, meta)?;
         meta.labels.extend(labels.clone());
         disk::repair(&self.directory, name, meta)?;

@@ -55,6 +55,8 @@ struct Translation<'a> {
     /// Canonical form of a stack file.
     config: Value,
     earlier: &'a Earlier,
+    /// Paths of the project that some service writes to.
+    written: BTreeSet<std::path::PathBuf>,
     builds: Vec<Build>,
     /// Services whose builds have been begun.
     built: BTreeSet<String>,
@@ -149,6 +151,7 @@ pub(super) fn stack(
         node,
         config: json!({"services": {}}),
         earlier,
+        written: BTreeSet::new(),
         builds: Vec::new(),
         built: BTreeSet::new(),
         never_pulled: BTreeSet::new(),
@@ -156,6 +159,7 @@ pub(super) fn stack(
         warnings: Vec::new(),
         notes: Vec::new(),
     };
+    work.written = work.find_written();
     let mut top = Moved::new(String::new(), &project.model);
     top.keep(&[
         "name", "services", "networks", "volumes", "secrets", "configs",

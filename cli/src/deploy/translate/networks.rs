@@ -160,7 +160,11 @@ impl Translation<'_> {
             Some("bridge" | DEFAULT_NETWORK) => given = json!({DEFAULT_NETWORK: null}),
             Some(mode) if mode == "none" || mode.starts_with(SERVICE) => {
                 service.to["labels"][NETWORK_MODE] = mode.into();
-                self.without_effect(service, &["ports"]);
+                if service.take("ports").is_some() {
+                    let why =
+                        "it has no network of its own; publish them on the service that it joins";
+                    self.warnings.push(service.refused("ports", why));
+                }
             }
             Some(_) => {
                 let why = "use host, bridge, none or service:NAME, or the key networks";

@@ -10,6 +10,7 @@ use std::{
 
 use serde_json::{Value, json};
 use wsw_api::volume::transfer::PROJECT_PATH;
+use wsw_archive::mirror::ONE_FILE;
 
 use super::{Translation, mounts::key};
 use crate::compose::{
@@ -17,16 +18,15 @@ use crate::compose::{
     project::{IS_RELATIVE, absolute, entries, items},
 };
 
-/// Ending of a volume that has one file, under the file's name.
-const FILE: &str = ".file";
-
 /// What a stack has from earlier deployments.
 #[derive(Default)]
 pub(in crate::deploy) struct Earlier {
     /// Volumes that the swarm knows.
     pub volumes: BTreeSet<String>,
-    /// Names of the paths whose volumes its services mount.
+    /// Names of the paths that have volumes.
     pub paths: BTreeSet<String>,
+    /// Its services, each with the name of a path whose volume it writes to.
+    pub writers: BTreeSet<(String, String)>,
     /// Paths of nodes that its services write to.
     pub binds: BTreeSet<PathBuf>,
 }
@@ -58,11 +58,26 @@ impl Translation<'_> {
     }
 
     /// Returns the paths that some service writes to.
-    pub(super) fn written(&self) -> impl Iterator<Item = &Path> {
+    pub(super) fn find_written(&self) -> BTreeSet<PathBuf> {
         let writable = self
             .relative_mounts()
             .filter(|it| it.1["read_only"] != true);
-        writable.map(|(path, _)| path)
+        // A service of an inactive profile goes on running.
+        let kept = Vec::from_iter(self.project.disabled.iter().map(|key| self.full_name(key)));
+        let earlier = self
+            .earlier
+            .writers
+            .iter()
+            .filter(|it| kept.contains(&it.0));
+        let earlier = earlier.map(|(_, name)| self.path_of(name));
+        writable
+            .map(|(path, _)| path.to_owned())
+            .chain(earlier)
+            .collect()
+    }
+
+    pub(super) fn written(&self) -> impl Iterator<Item = &Path> {
+        self.written.iter().map(PathBuf::as_path)
     }
 
     /// Names a path from the project's directory, or from the home directory if the project does so.
@@ -94,7 +109,7 @@ impl Translation<'_> {
     /// Returns the volume that a path would have, and whether it has it already.
     fn volume_of(&self, path: &Path) -> (String, bool) {
         let directory = Namespace(&self.project.name).scope(&key(&self.name_of(path)));
-        let file = format!("{directory}{FILE}");
+        let file = format!("{directory}{ONE_FILE}");
         let is_known = |name: &String| self.earlier.volumes.contains(name);
         match (is_known(&directory), is_known(&file)) {
             (false, true) => (file, true),
@@ -118,8 +133,8 @@ impl Translation<'_> {
         let earlier = self.earlier.paths.iter().map(|name| self.path_of(name));
         let is_own = |it: &&Path| self.root_of(it) == Some(it);
         let written = self.written().filter(is_own).map(Path::to_owned);
-        let is_written_around = self.written().any(|other| path.starts_with(other));
-        let all = written.chain(earlier.filter(|_| is_written_around));
+        let all =
+            written.chain(earlier.filter(|it| self.written().any(|other| it.starts_with(other))));
         all.filter(|it| it != path && contains(path, it)).collect()
     }
 
@@ -150,7 +165,7 @@ impl Translation<'_> {
                 "{field}: the stack has its files in {bind} on a node, and {name} would take their place. Keep them with `wsw volume import {volume} NODE:{bind}`, or take those of this machine with `wsw volume import {volume} {name}`"
             ));
         }
-        let subpath = match volume.ends_with(FILE) {
+        let subpath = match volume.ends_with(ONE_FILE) {
             true => root.file_name().map(Path::new),
             false => path.strip_prefix(root).ok(),
         };
@@ -160,6 +175,8 @@ impl Translation<'_> {
             "type": "volume", "source": volume, "target": target, "read_only": read_only,
             "volume": {"nocopy": true, "subpath": subpath},
         });
+        // Messages name a service that writes.
+        self.paths.retain(|it| it.volume != volume || read_only);
         if !self.paths.iter().any(|it| it.volume == volume) {
             self.paths.push(ProjectPath {
                 field: field.to_owned(),

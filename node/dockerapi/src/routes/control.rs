@@ -13,6 +13,7 @@ use crate::signals;
 use axum::response::IntoResponse;
 use http::{StatusCode, header};
 use std::time::Duration;
+use wsw_api::hooks::{POST_START, PRE_STOP};
 use wsw_api::time::SECOND;
 use wsw_api::{Class, Error, LocalTask, TaskId};
 
@@ -205,6 +206,13 @@ pub async fn restart(call: Call) -> Answer {
             "it has ended, and its service starts another in its place",
         ))
         .into());
+    }
+    let labels = task.template.as_ref().map(|it| &it.spec.container.labels);
+    let has_hooks =
+        labels.is_some_and(|it| it.contains_key(POST_START) || it.contains_key(PRE_STOP));
+    if task.standalone.is_none() && has_hooks {
+        let why = "its hooks would not run; use `wsw service restart`";
+        return Err(wrap(Error::conflict(why)).into());
     }
     call.backend
         .task_restart(id, signal, grace)

@@ -33,6 +33,9 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::path::Path;
 
+/// Ending of the name of a volume that stands for one file of a project, and has it under its own name.
+pub const ONE_FILE: &str = ".file";
+
 /// Unit in which files are compared and sent. One of zeros becomes a hole.
 const BLOCK: usize = 64 << 10;
 /// Directories within each other: each takes a descriptor and a stack frame.
