@@ -186,7 +186,8 @@ fn volume_is_not_exchanged_for_the_local_files() {
     let deploy_all = || run(&mut project.over_ssh(node, "--yes --profile all")).ok();
     let inbox = || node.line("service exec app_reader busybox ls /inbox").ok();
     deploy_all();
-    node.line("service exec app_writer busybox rm /inbox/done").ok();
+    node.line("service exec app_writer busybox rm /inbox/done")
+        .ok();
     assert!(
         deploy(&project, node)
             .ok()

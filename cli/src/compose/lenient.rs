@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn other_mistakes_keep_their_line() {
-        for (text, line) in [("a:\n  b: 1\n\tc: 2\n", 3), ("a:\n  b: \"x\n", 2)] {
+        for (text, line) in [("a:\n  b: 1\n c: 2\n", 3), ("a:\n  b: \"x\n", 2)] {
             let error = parse(text).unwrap_err();
             assert!(error.starts_with(&format!("yaml: line {line}:")), "{error}");
         }

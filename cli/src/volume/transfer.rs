@@ -14,7 +14,10 @@ use std::{
 
 use hyper_util::rt::TokioIo;
 use serde_json::json;
-use tokio::{io::AsyncWrite, sync::oneshot};
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt},
+    sync::{mpsc, oneshot},
+};
 use tokio_util::io::SyncIoBridge;
 use wsw_api::volume::transfer::PROJECT_DIGEST;
 use wsw_archive::mirror::{self, Observer};
@@ -32,6 +35,7 @@ use crate::{
 /// Time between two lines of progress, on a terminal and in a log.
 const INTERVALS: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(10));
 
+const QUEUED_BUFFERS: usize = 4;
 /// Time for which an interrupted export is waited for.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -139,7 +143,7 @@ impl Transfer {
         };
         let (input, output) = tokio::io::split(TokioIo::new(connection));
         let input = SyncIoBridge::new(input);
-        let output = Box::new(Closing(SyncIoBridge::new(output)));
+        let output = Box::new(Queued::new(output));
         let (interrupted, (done, mut copied)) =
             (Arc::new(AtomicBool::new(false)), oneshot::channel());
         let input = Box::new(Interruptible(input, Arc::clone(&interrupted)));
@@ -241,22 +245,33 @@ impl<R: io::Read> io::Read for Interruptible<R> {
     }
 }
 
-/// Closes its direction of the connection when it is dropped.
-struct Closing<W: AsyncWrite + Unpin>(SyncIoBridge<W>);
+/// Hands its bytes to a task that writes them, so that the sender is not woken for each part of a buffer.
+/// Dropping it closes that direction of the connection.
+struct Queued(mpsc::Sender<Vec<u8>>);
 
-impl<W: AsyncWrite + Unpin> Write for Closing<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(bytes)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+impl Queued {
+    fn new(mut output: impl AsyncWrite + Send + Unpin + 'static) -> Self {
+        let (sender, mut queue) = mpsc::channel::<Vec<u8>>(QUEUED_BUFFERS);
+        tokio::spawn(async move {
+            while let Some(bytes) = queue.recv().await {
+                output.write_all(&bytes).await?;
+                output.flush().await?;
+            }
+            output.shutdown().await
+        });
+        Self(sender)
     }
 }
 
-impl<W: AsyncWrite + Unpin> Drop for Closing<W> {
-    fn drop(&mut self) {
-        let _ = self.0.shutdown();
+impl Write for Queued {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = self.0.blocking_send(bytes.to_vec());
+        sent.map_err(|_| io::ErrorKind::BrokenPipe)?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

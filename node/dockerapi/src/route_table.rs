@@ -394,7 +394,7 @@ mod tests {
             access::OF_TASKS.len()
         );
         assert_eq!(count(peer(Purpose::Usage)), 1);
-        assert_eq!(count(peer(Purpose::Data)), 1);
+        assert_eq!(count(peer(Purpose::Data)), 1 + access::OF_VOLUMES.len());
         assert!(!Client::Tool.may(&Method::DELETE, "/services/{}"));
     }
 

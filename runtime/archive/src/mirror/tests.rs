@@ -1,4 +1,5 @@
 //! Tests of the mirror: kinds of files, changes between passes, and hostile senders.
+#![cfg(test)]
 
 use super::*;
 use crate::Root;
