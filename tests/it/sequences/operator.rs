@@ -71,9 +71,11 @@ impl File {
             let keys = format!(
                 "image: eon01/infinite, volumes: ['{volume}:/data'], stop_grace_period: 700ms"
             );
-            // It publishes the port that `web` gets with its next name.
+            // It publishes the port that `web` gets with its next name, and closes connections at once.
             let port = FIRST_PORT + (self.web.name + 1) % NAMES;
-            let keys = format!("{keys}, ports: ['{port}:80'], secrets: [word]");
+            let keys = format!(
+                "{keys}, ports: ['{port}:80'], secrets: [word], command: 'busybox nc -ll -p 80 -e true'"
+            );
             let mode = if self.is_global {
                 "global"
             } else {
