@@ -161,15 +161,16 @@ impl Watch {
     }
 }
 
-/// Returns an open alert as it is now, if that is worth a write. It takes the words of another serious
-/// kind, but is sent again only if it was mild before.
+/// Returns an open alert as it is now, if that is worth a write. It takes the words of another kind,
+/// unless that is a milder one. It is sent again only when a mild problem has become serious.
 fn follow(old: &Alert, now: Alert, kind: Kind) -> Option<Alert> {
     let mut new = old.clone();
     let further = now.stacks.difference(&old.stacks).cloned();
     (new.stacks).extend(further.take(MAX_STACKS.saturating_sub(old.stacks.len())));
-    if now.summary != old.summary && !kind.is_mild() {
-        let mut mild = Kind::ALL.iter().filter(|it| it.is_mild());
-        if mild.any(|it| it.sentence(&old.name) == old.summary) {
+    let mut mild = Kind::ALL.iter().filter(|it| it.is_mild());
+    let was_mild = mild.any(|it| it.sentence(&old.name) == old.summary);
+    if now.summary != old.summary && (was_mild || !kind.is_mild()) {
+        if was_mild && !kind.is_mild() {
             new.told.clear();
         }
         (new.summary, new.detail, new.advice) = (now.summary, now.detail, now.advice);
@@ -232,5 +233,37 @@ fn alert(
         since,
         ended: None,
         told: BTreeMap::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn words_follow_the_problem_and_only_a_worse_one_is_told_again() {
+        let alert = |kind: Kind| Alert {
+            subject: Object::Service.with("web"),
+            name: "web".into(),
+            summary: kind.sentence("web"),
+            detail: String::new(),
+            advice: String::new(),
+            stacks: Default::default(),
+            since: Time::default(),
+            ended: None,
+            told: [(
+                "all".to_owned(),
+                wsw_api::alert::Told::Open(Time::default()),
+            )]
+            .into(),
+        };
+        let after = |old, new| {
+            let changed = follow(&alert(old), alert(new), new)?;
+            assert_eq!(changed.summary, new.sentence("web"));
+            Some(changed.told.is_empty())
+        };
+        assert_eq!(after(Kind::Starting, Kind::Degraded), Some(false));
+        assert_eq!(after(Kind::Starting, Kind::Crashing), Some(true));
+        assert_eq!(after(Kind::Crashing, Kind::Starting), None);
     }
 }
