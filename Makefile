@@ -22,7 +22,7 @@ lint:            ## check, and clippy on all targets and on the smallest build
 guests:          ## the WebAssembly examples: guest-examples/target/<target>/release/*.wasm
 	@scripts/guests
 
-bench:           ## the figures of docs/performance.md, on this machine; then this version beside the last release
+bench:           ## the figures of docs/reference/performance.md, on this machine; then this version beside the last release
 	@scripts/bench
 	@scripts/bench-regressions
 

@@ -7,11 +7,11 @@
 /// Name, summary, page of the manual.
 type Topic = (&'static str, &'static str, &'static str);
 
-const AUTOMATION: &str = include_str!("../../docs/automation.md");
-const BACKUP: &str = include_str!("../../docs/backup.md");
-const COMMAND_LINE: &str = include_str!("../../docs/command-line.md");
-const DAEMON: &str = include_str!("../../docs/daemon.md");
-const WASM: &str = include_str!("../../docs/wasm.md");
+const AUTOMATION: &str = include_str!("../../docs/guides/scaling.md");
+const BACKUP: &str = include_str!("../../docs/operate/backup.md");
+const COMMAND_LINE: &str = include_str!("../../docs/reference/client.md");
+const DAEMON: &str = include_str!("../../docs/operate/daemon.md");
+const WASM: &str = include_str!("../../docs/wasm/permissions.md");
 
 pub const TOPICS: &[Topic] = &[
     ("labels", "Container labels that wsw reads", WASM),

@@ -10,7 +10,7 @@ use std::process::Command;
 use wsw_api::entry::Change;
 use wsw_api::keyvalue::{Key, Value};
 
-/// Files that `docs/backup.md` lists for a backup, without the volumes.
+/// Files that `docs/operate/backup.md` lists for a backup, without the volumes.
 const KEPT: [&str; 4] = ["identity", "raft", "swarm.json", "format"];
 
 /// Copies parts of a data root into a new directory.

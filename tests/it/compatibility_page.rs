@@ -1,15 +1,12 @@
-//! `docs/docker-compatibility.md` lists every command of docker, `docs/engine-api.md` every route,
-//! and both say truly whether they work.
+//! `docs/reference/docker.md` lists every command of docker and every route of the Engine API, and says
+//! truly whether they work.
 
 use crate::harness::{Home, WSW, newest_docker, run};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
 use wsw_tidy::none;
 
-const PAGE: &str = concat!(
-    include_str!("../../docs/docker-compatibility.md"),
-    include_str!("../../docs/engine-api.md")
-);
+const PAGE: &str = include_str!("../../docs/reference/docker.md");
 const ROUTER: &str = include_str!("../../node/dockerapi/src/route_table.rs");
 
 /// Rows of the table below a heading: its cells.

@@ -25,7 +25,7 @@ use std::time::Duration;
 const PATIENCE: &str = "120";
 /// Time limit of a whole script.
 const LIMIT: Duration = Duration::from_secs(420);
-const MANUAL: &str = "docs/projects.md";
+const MANUAL: &str = "docs/reference/compose.md";
 const HEADING: &str = "\n## Differences from Compose\n";
 /// Result of a project that is not accepted. The error then takes the place of the warning.
 const REFUSED: &str = "refused";

@@ -1,4 +1,4 @@
-//! `docs/deploying.md`, run as it is written.
+//! `docs/start/deploy.md`, run as it is written.
 
 use crate::harness::programs::{program_images, programs};
 use crate::harness::{
@@ -8,7 +8,7 @@ use crate::manual::search_path;
 use std::path::Path;
 use wsw_tidy::pages::shown_files;
 
-pub(crate) const PAGE: &str = "docs/deploying.md";
+pub(crate) const PAGE: &str = "docs/start/deploy.md";
 
 /// What the page needs of the image `postgres`, on top of Debian's PostgreSQL.
 const POSTGRES: &[u8] = br##"FROM shop/postgres

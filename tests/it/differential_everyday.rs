@@ -42,7 +42,7 @@ volumes: {files: {}}
 const DIFFERENCES: &[Difference<'_>] = &[Difference {
     case: "docker build -q --check .",
     wsw: "no build checks",
-    reason: "docs/builds.md lists it as refused",
+    reason: "docs/guides/images.md lists it as refused",
 }];
 
 /// Replaces the ids of containers, networks and objects of the swarm.

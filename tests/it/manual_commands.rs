@@ -83,7 +83,7 @@ const TEXTS: [&str; 4] = ["keys.env", "schema.sql", "web.conf", "new-password.tx
 
 /// Pages with a test of their own: one starts and stops a daemon, the other waits for updates.
 const README: &str = "README.md";
-const TUTORIAL: &str = "docs/tutorial.md";
+const TUTORIAL: &str = "docs/start/tutorial.md";
 
 fn page(name: &str) -> String {
     std::fs::read_to_string(wsw_tidy::root().join(name)).expect("the page exists")

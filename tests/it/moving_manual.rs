@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use wsw_tidy::pages::shown_files;
 
-pub(crate) const COMPOSE_PAGE: &str = "docs/moving-from-compose.md";
+pub(crate) const COMPOSE_PAGE: &str = "docs/start/from-compose.md";
 
 /// Numbers the lines of its log, from the last one on. It writes a last line when it is stopped.
 const WRITER: &str = "n=$$(cat /data/log | busybox wc -l); trap stop=1 TERM; while n=$$((n + 1)); echo $$n >>/data/log; [ -z \"$$stop\" ]; do usleep 20000; done";
@@ -159,7 +159,7 @@ volumes: {{data: {{}}}}"
     std::fs::write(server.home.join("stack.yml"), stack).unwrap();
     server.shell("docker swarm init --advertise-addr 127.0.0.1; docker stack deploy --resolve-image never -c stack.yml shop; docker save busybox | wsw load");
     server.wait_log(&server.old_volume("shop_data"), 3);
-    let text = page("docs/moving-from-swarm.md");
+    let text = page("docs/start/from-swarm.md");
     for line in commands(&text) {
         server.shell(line);
     }

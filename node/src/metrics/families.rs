@@ -1,6 +1,6 @@
 //! Families of metrics: names, labels and meanings.
 //!
-//! Invariant: `docs/metrics.md` has a row for each, with the same text. Names and labels stay as they
+//! Invariant: `docs/reference/metrics.md` has a row for each, with the same text. Names and labels stay as they
 //! are, because dashboards and rules of users contain them.
 
 use wsw_api::metrics::{Family, Kind};
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
     use std::collections::BTreeSet;
 
-    const PAGE: &str = include_str!("../../../docs/metrics.md");
+    const PAGE: &str = include_str!("../../../docs/reference/metrics.md");
     /// Files that contain queries.
     const QUERIES: [&str; 2] = [
         include_str!("../../../dist/grafana-dashboard.json"),

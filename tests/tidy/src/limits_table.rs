@@ -1,4 +1,4 @@
-//! Consistency of `docs/limits.md` with the source: each row has the value of the constant that its
+//! Consistency of `docs/reference/limits.md` with the source: each row has the value of the constant that its
 //! comment names, and each limit in an error message has a row or is listed as internal.
 
 use crate::{files, none, root};
@@ -42,7 +42,8 @@ fn rows() -> Vec<Row> {
             name: name.to_owned(),
         })
     };
-    let page = std::fs::read_to_string(root().join("docs/limits.md")).expect("the page exists");
+    let page =
+        std::fs::read_to_string(root().join("docs/reference/limits.md")).expect("the page exists");
     page.lines()
         .filter(|line| line.starts_with("| ") && *line != "| what | limit |")
         .map(|line| row(line).unwrap_or_else(|| panic!("no constant is named: {line}")))
@@ -134,7 +135,7 @@ fn the_table_matches_the_constants() {
             offences.push(format!("{module}::{name}: {limit}, but found {found:?}"));
         }
     }
-    none("rows of docs/limits.md that differ", &offences);
+    none("rows of docs/reference/limits.md that differ", &offences);
 }
 
 #[test]
@@ -156,5 +157,8 @@ fn every_limit_in_an_error_is_documented() {
             }
         }
     }
-    none("limits without a row in docs/limits.md", &offences);
+    none(
+        "limits without a row in docs/reference/limits.md",
+        &offences,
+    );
 }

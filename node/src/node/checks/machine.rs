@@ -10,7 +10,7 @@ use wsw_api::object::{CONTAINERS_LABEL, NodeDescription};
 use wsw_api::problem::FILE_SYSTEM;
 use wsw_settings::Paths;
 
-/// Oldest kernel with every feature in the table of `docs/installation.md`.
+/// Oldest kernel with every feature in the table of `docs/start/install.md`.
 const OLDEST_KERNEL: (u32, u32) = (5, 13);
 /// A file system is nearly full from the first percentage of its bytes or inodes on, until it is below the
 /// second.

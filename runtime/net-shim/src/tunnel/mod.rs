@@ -5,7 +5,7 @@
 //! TUN device <─ write ─ join, parts <─ codec (open) <─ port    thread `tunnel-receive`
 //!              routes: address -> node      tunnels: node -> keys and path
 //! ```
-//! Owns: both threads and all keys. Neither thread waits for the daemon. `docs/tunnels.md` describes
+//! Owns: both threads and all keys. Neither thread waits for the daemon. `docs/dev/tunnels.md` describes
 //! the protocol.
 
 mod codec;
