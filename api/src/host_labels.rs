@@ -269,19 +269,8 @@ fn image_mount(name: &str, value: &str) -> Option<ImageMount> {
     })
 }
 
-/// Parses a positive size in powers of 1,024: `64m`, `1gb`, `4096`.
-pub fn bytes(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let digits = text.trim_end_matches(|it: char| it.is_ascii_alphabetic());
-    let shift = match text.get(digits.len()..)?.trim_end_matches("ib") {
-        "" | "b" => 0,
-        "k" | "kb" => 10,
-        "m" | "mb" => 20,
-        "g" | "gb" => 30,
-        _ => return None,
-    };
-    let size = digits.parse::<u64>().ok()?.checked_mul(1 << shift);
-    size.filter(|size| *size > 0)
+fn bytes(text: &str) -> Option<u64> {
+    crate::values::size(text).filter(|size| *size > 0)
 }
 
 /// Returns the images that a container's tasks need: its own, and those that it mounts.

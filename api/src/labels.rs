@@ -205,24 +205,8 @@ fn number(name: &str, value: &str, low: u32, high: u32) -> Result<u32> {
     parsed.ok_or_else(|| bad(name, value, &format!("a number from {low} to {high}")))
 }
 
-/// Parses durations of one unit, as Go writes them: `500ms`, `30s`, `2m`, `1h`.
 pub(crate) fn duration(name: &str, value: &str) -> Result<u64> {
-    let split = value
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(value.len());
-    let (digits, unit) = value.split_at(split);
-    let scale = match unit {
-        "ms" => 1_000_000,
-        "s" => 1_000_000_000,
-        "m" => 60_000_000_000,
-        "h" => 3_600_000_000_000,
-        _ => 0_u64,
-    };
-    let nanos = digits
-        .parse::<u64>()
-        .ok()
-        .and_then(|n| n.checked_mul(scale))
-        .filter(|n| *n > 0);
+    let nanos = crate::values::duration(value).filter(|nanos| *nanos > 0);
     nanos.ok_or_else(|| bad(name, value, "a duration such as 500ms, 30s, 2m"))
 }
 

@@ -74,6 +74,7 @@ pub mod time;
 pub mod trust;
 pub mod unlock;
 pub mod usage;
+pub mod values;
 pub mod volume;
 pub mod worker_only;
 

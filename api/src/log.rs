@@ -18,6 +18,7 @@ use crate::error::{Error, Result};
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::spec::LogDriver;
 use crate::time::{Nanos, Time};
+use crate::values;
 use serde::{Deserialize, Serialize};
 
 /// Longest piece of a line in one record: 16 KiB, as in Docker's json-file driver.
@@ -173,11 +174,7 @@ fn option(driver: &mut Driver, kind: &str, name: &str, value: &str) -> Result<()
         }
         // Rotated files are not compressed: the limit holds either way, and reading from the end
         // stays cheap.
-        "compress"
-            if [
-                "1", "t", "T", "true", "TRUE", "True", "0", "f", "F", "false", "FALSE", "False",
-            ]
-            .contains(&value) => {}
+        "compress" if values::boolean(value).is_some() => {}
         "compress" => return Err(wrong(name, value, "true or false")),
         "mode" if matches!(value, "" | "blocking" | "non-blocking") => {}
         "mode" => return Err(wrong(name, value, "blocking or non-blocking")),
@@ -235,42 +232,8 @@ fn wrong(name: &str, value: &str, want: &str) -> Error {
     ))
 }
 
-/// Parses sizes as Docker does for logs, in powers of 1,000: `10m`, `10 MB`, `1.5g`, `512`, `512b`,
-/// `1KiB`.
 fn size(text: &str) -> Option<u64> {
-    let text = text.trim().to_ascii_lowercase();
-    let at = text
-        .find(|letter: char| letter.is_ascii_alphabetic())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(at);
-    let power = match unit {
-        "" | "b" => 0,
-        _ => {
-            1 + ["k", "m", "g", "t", "p"].iter().position(|one| {
-                [one.to_string(), format!("{one}b"), format!("{one}ib")].contains(&unit.to_owned())
-            })?
-        }
-    };
-    let unit = 1_000_u64.checked_pow(u32::try_from(power).ok()?)?;
-    let number = number.strip_suffix(' ').unwrap_or(number);
-    let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-    let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.is_empty() || !is_digits(whole) || part.len() > 9 || !is_digits(part) {
-        return None;
-    }
-    let scale = 10_u64.pow(u32::try_from(part.len()).ok()?);
-    let part = if part.is_empty() {
-        0
-    } else {
-        part.parse::<u64>().ok()?
-    };
-    let below = u64::try_from(u128::from(part) * u128::from(unit) / u128::from(scale)).ok()?;
-    whole
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(unit)?
-        .checked_add(below)
-        .filter(|bytes| *bytes > 0)
+    values::decimal_size(text).filter(|bytes| *bytes > 0)
 }
 
 /// Output stream of a task.
@@ -391,39 +354,6 @@ mod tests {
                 vec!["A".to_owned(), "B".to_owned()]
             )
         );
-    }
-
-    #[test]
-    fn parses_sizes_like_docker() {
-        for (text, bytes) in [
-            ("512", 512),
-            ("512b", 512),
-            ("10k", 10_000),
-            ("10KB", 10_000),
-            ("10kib", 10_000),
-            ("2.5m", 2_500_000),
-            ("1 g", 1_000_000_000),
-        ] {
-            assert_eq!(size(text), Some(bytes), "{text}");
-        }
-        for bad in [
-            "",
-            "0",
-            "-1",
-            "ten",
-            "10x",
-            "10mm",
-            "1.m.",
-            ".5m",
-            "0.0001",
-            "1e3",
-            "1  g",
-            "99999999999999999999g",
-            "99999999999p",
-            "0x10",
-        ] {
-            assert_eq!(size(bad), None, "{bad}");
-        }
     }
 
     #[test]

@@ -149,13 +149,8 @@ fn unsupported(key: &str, reason: &str) -> Error {
     Error::unimplemented(format!("{key} is not supported: {reason}"))
 }
 
-/// Reads a value as Go's `strconv.ParseBool` does.
 fn boolean(key: &str, value: &str) -> Result<bool> {
-    match value {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(invalid(key, value, "true or false")),
-    }
+    crate::values::boolean(value).ok_or_else(|| invalid(key, value, "true or false"))
 }
 
 /// Returns true for a name that the kernel accepts and that needs no quoting in firewall rules.

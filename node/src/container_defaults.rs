@@ -49,7 +49,8 @@ fn node_defaults(args: &Args) -> Result<NodeDefaults> {
     }
     let cgroups = args.default_cgroupns_mode.as_deref();
     let shm = args.default_shm_size.as_deref().map(|text| {
-        wsw_api::host_labels::bytes(text)
+        wsw_api::values::size(text)
+            .filter(|bytes| *bytes > 0)
             .ok_or_else(|| anyhow!("--default-shm-size: {text:?} is not a size such as 256m"))
     });
     Ok(NodeDefaults {

@@ -138,11 +138,8 @@ impl Options<'_> {
 
     fn flag(&mut self, name: &str) -> Result<bool> {
         self.read(name, "true or false", |value| {
-            match value.to_ascii_lowercase().as_str() {
-                "1" | "t" | "true" => Some(true),
-                "" | "0" | "f" | "false" => Some(false),
-                _ => None,
-            }
+            crate::values::boolean(&value.to_ascii_lowercase())
+                .or(value.is_empty().then_some(false))
         })
     }
 

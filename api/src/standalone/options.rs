@@ -4,10 +4,7 @@
 use super::HostOptions;
 use crate::confine::{Confinement, Seccomp};
 use crate::error::{Error, Result};
-
-/// Booleans as Go parses them. An option without a value is true.
-const TRUE: [&str; 7] = ["", "1", "t", "T", "true", "True", "TRUE"];
-const FALSE: [&str; 6] = ["0", "f", "F", "false", "False", "FALSE"];
+use crate::values::switch;
 
 /// Applies one entry of `SecurityOpt`; none if its form is wrong.
 pub fn security_option(
@@ -18,14 +15,15 @@ pub fn security_option(
     // Old clients write a colon.
     let (key, value) = text.split_once(['=', ':']).unwrap_or((text, ""));
     match (key, value) {
-        ("no-new-privileges", _) if TRUE.contains(&value) => out.no_new_privileges = true,
-        ("no-new-privileges", _) if FALSE.contains(&value) => out.no_new_privileges = false,
-        ("writable-cgroups", _) if TRUE.contains(&value) => {
+        ("no-new-privileges", _) if let Some(is_on) = switch(value) => {
+            out.no_new_privileges = is_on
+        }
+        ("writable-cgroups", _) if switch(value) == Some(true) => {
             return Err(Error::unimplemented(
                 "HostConfig.SecurityOpt: writable-cgroups: not supported by this version of wsw; leave it out",
             ));
         }
-        ("writable-cgroups", _) if FALSE.contains(&value) => {}
+        ("writable-cgroups", _) if switch(value) == Some(false) => {}
         ("seccomp", "unconfined") => out.seccomp = Seccomp::Unconfined,
         ("seccomp", "builtin") => out.seccomp = Seccomp::Default,
         ("seccomp", profile) if !profile.is_empty() => {

@@ -13,7 +13,8 @@ pub mod moment;
 pub mod parse;
 pub mod ulimit;
 mod unknown;
-pub mod values;
+
+pub use wsw_api::values;
 
 pub use flag::{Arity, Command, Flag};
 pub use matches::Matches;

@@ -138,7 +138,8 @@ impl Filters {
         if values.next().is_some() {
             return Err(ApiError::invalid("more than one until filter specified"));
         }
-        if let Some(nanos) = time::length(text) {
+        // As in Docker, 0 is a Unix time and no duration.
+        if let Some(nanos) = wsw_api::values::duration(text).filter(|_| text != "0") {
             return Ok(Some(Time(now.0.saturating_sub(nanos))));
         }
         let moment = time::parse_unix(text).or_else(|| time::parse(text));

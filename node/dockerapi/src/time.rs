@@ -57,32 +57,6 @@ pub fn parse(text: &str) -> Option<Time> {
     u64::try_from(at.unix_timestamp_nanos()).ok().map(Time)
 }
 
-/// Parses Go durations such as `1h30m`, `24h` and `500ms`.
-pub fn length(text: &str) -> Option<u64> {
-    const UNITS: [(&str, u64); 6] = [
-        ("ns", 1),
-        ("us", 1_000),
-        ("ms", 1_000_000),
-        ("s", wsw_api::time::SECOND),
-        ("m", 60 * wsw_api::time::SECOND),
-        ("h", 3_600 * wsw_api::time::SECOND),
-    ];
-    let mut total: u64 = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit())?;
-        let (number, tail) = rest.split_at(digits);
-        let word = tail
-            .find(|c: char| c.is_ascii_digit())
-            .unwrap_or(tail.len());
-        let (unit, tail) = tail.split_at(word);
-        let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit)?;
-        total = total.checked_add(number.parse::<u64>().ok()?.checked_mul(*nanos)?)?;
-        rest = tail;
-    }
-    (!text.is_empty()).then_some(total)
-}
-
 /// Parses Unix seconds with up to nine decimal places.
 pub fn parse_unix(text: &str) -> Option<Time> {
     let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));

@@ -42,7 +42,7 @@ fn check_cache(cache: &CacheOptions) -> Result<Vec<String>, Status> {
 
 /// Reads a switch of an exporter, which needs no value.
 fn is_true(value: &str) -> bool {
-    matches!(value, "" | "1" | "t" | "T" | "true" | "TRUE" | "True")
+    wsw_api::values::switch(value) == Some(true)
 }
 
 /// Reads an attribute of an exporter. One without an effect is named in a warning.

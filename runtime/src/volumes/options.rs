@@ -234,19 +234,9 @@ fn tmpfs(flags: MountFlags, words: &[&str]) -> Result<Kind, String> {
     Ok(Kind::Tmpfs { flags, data })
 }
 
-/// Parses the kernel's sizes: a number, above zero, optionally followed by k, m or g.
+/// Parses a size above zero: for the kernel, zero means no limit.
 fn bytes(text: &str) -> Option<u64> {
-    let (digits, shift) = match text.bytes().last()?.to_ascii_lowercase() {
-        b'k' => (text.get(..text.len() - 1)?, 10),
-        b'm' => (text.get(..text.len() - 1)?, 20),
-        b'g' => (text.get(..text.len() - 1)?, 30),
-        _ => (text, 0),
-    };
-    digits
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(1 << shift)
-        .filter(|bytes| *bytes > 0)
+    wsw_api::values::size(text).filter(|bytes| *bytes > 0)
 }
 
 fn bind(device: &str, flags: MountFlags, words: &[&str]) -> Result<Kind, String> {

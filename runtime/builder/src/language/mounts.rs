@@ -3,6 +3,7 @@
 //! Owns: its keys, as BuildKit names them.
 
 use super::instruction::{Mount, MountFlag, MountKind, Sharing};
+use wsw_api::values;
 
 /// Agent that `docker build --ssh default` forwards.
 const DEFAULT_AGENT: &str = "default";
@@ -74,11 +75,8 @@ impl Mount {
 
 fn set(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
     let lower = value.to_ascii_lowercase();
-    let switch = || match lower.as_str() {
-        "" | "true" | "1" => Ok(true),
-        "false" | "0" => Ok(false),
-        _ => Err(format!("invalid value for {key}: {value}")),
-    };
+    let switch =
+        || values::switch(&lower).ok_or_else(|| format!("invalid value for {key}: {value}"));
     let number = |radix| {
         u32::from_str_radix(value, radix).map_err(|_| format!("invalid value for {key}: {value}"))
     };
@@ -111,7 +109,8 @@ fn set(mount: &mut Mount, key: &str, value: &str) -> Result<(), String> {
         "uid" => mount.uid = Some(number(10)?),
         "gid" => mount.gid = Some(number(10)?),
         "size" if kind == MountKind::Tmpfs => {
-            mount.size = bytes(value).ok_or_else(|| format!("invalid value for size: {value}"))?;
+            mount.size =
+                values::size(value).ok_or_else(|| format!("invalid value for size: {value}"))?;
         }
         other => return Err(format!("unexpected key '{other}' in '{other}={value}'")),
     }
@@ -139,20 +138,6 @@ fn fields(text: &str) -> Vec<(String, String)> {
     };
     let fields = fields.into_iter().filter(|field| !field.is_empty());
     fields.map(pair).collect()
-}
-
-/// Parses a size such as `64m` or `1.5GiB`.
-fn bytes(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let text = text.trim_end_matches(['b', 'i']);
-    let (digits, scale) = match text.chars().last()? {
-        'k' => (text.strip_suffix('k')?, 1 << 10),
-        'm' => (text.strip_suffix('m')?, 1 << 20),
-        'g' => (text.strip_suffix('g')?, 1 << 30),
-        _ => (text, 1),
-    };
-    let bytes = digits.parse::<f64>().ok()? * f64::from(scale);
-    (0.0..9e18).contains(&bytes).then_some(bytes as u64)
 }
 
 #[cfg(test)]

@@ -328,7 +328,10 @@ fn health_check(flags: &mut Flags, rest: &str) -> ParseResult<HealthCheck> {
         if text.is_empty() {
             return Ok(0);
         }
-        let nanos = nanoseconds(&text).ok_or_else(|| format!("invalid duration {text:?}"))?;
+        let nanos = wsw_api::values::parse_duration(&text)
+            .ok()
+            .filter(|nanos| *nanos >= 0);
+        let nanos = nanos.ok_or_else(|| format!("invalid duration {text:?}"))?;
         if nanos < 1_000_000 && nanos != 0 {
             return Err(format!("Interval {name:?} cannot be less than 1ms"));
         }
@@ -351,31 +354,6 @@ fn health_check(flags: &mut Flags, rest: &str) -> ParseResult<HealthCheck> {
         start_interval,
         retries,
     })
-}
-
-/// Parses Go's durations, such as `1m30s` and `0.5s`. Negative ones are refused.
-fn nanoseconds(text: &str) -> Option<i64> {
-    let (mut rest, mut sum) = (text, 0_f64);
-    if rest == "0" {
-        return Some(0);
-    }
-    while !rest.is_empty() {
-        let digits = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
-        let (number, unit) = rest.split_at_checked(digits)?;
-        let units = [
-            ("ns", 1.0),
-            ("us", 1e3),
-            ("µs", 1e3),
-            ("ms", 1e6),
-            ("s", 1e9),
-            ("m", 60e9),
-            ("h", 3_600e9),
-        ];
-        let (name, scale) = units.iter().find(|(name, _)| unit.starts_with(name))?;
-        sum += number.parse::<f64>().ok()? * scale;
-        rest = unit.strip_prefix(name)?;
-    }
-    (sum.is_finite() && sum < 9e18).then_some(sum as i64)
 }
 
 fn trigger(rest: &str, heredocs: &[Heredoc], escape: char) -> ParseResult<String> {

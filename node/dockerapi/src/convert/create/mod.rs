@@ -28,8 +28,6 @@ use wsw_engine_types::create::{Config, HostConfig};
 
 /// Names of the default runtime for Linux images.
 const DEFAULT_RUNTIMES: [&str; 2] = ["runc", shim::CONTAINER_RUNTIME];
-/// Names of units for sizes, each 1,024 times the one before.
-const UNITS: &str = "bkmgtp";
 
 /// Objects that a request refers to.
 pub struct Context<'a> {
@@ -311,23 +309,6 @@ fn volumes_from(host: &HostConfig, context: &Context<'_>) -> Result<Vec<(String,
     host.volumes_from.iter().flatten().map(one).collect()
 }
 
-/// Parses a size such as `64m` or `10G`; a number alone is in bytes.
-fn bytes(text: &str) -> Option<u64> {
-    let lower = text.trim().to_ascii_lowercase();
-    let number = lower.trim_end_matches(|char: char| char.is_ascii_alphabetic());
-    let unit = lower.get(number.len()..)?;
-    let unit = unit
-        .strip_suffix("ib")
-        .or(unit.strip_suffix('b'))
-        .unwrap_or(unit);
-    let power = match unit {
-        "" => 0,
-        _ => UNITS.find(unit).filter(|_| unit.len() == 1)?,
-    };
-    let factor = 1_u64.checked_shl(u32::try_from(power).ok()? * 10)?;
-    number.parse::<u64>().ok()?.checked_mul(factor)
-}
-
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
@@ -408,16 +389,5 @@ pub(super) mod tests {
                 error.message
             );
         }
-    }
-
-    #[test]
-    fn parses_sizes_with_units() {
-        assert_eq!(bytes("64m"), Some(64 << 20));
-        assert_eq!(
-            (bytes("10GB"), bytes("2KiB")),
-            (Some(10 << 30), Some(2_048))
-        );
-        assert_eq!((bytes("512"), bytes("7b")), (Some(512), Some(7)));
-        assert_eq!((bytes("much"), bytes("1x"), bytes("")), (None, None, None));
     }
 }

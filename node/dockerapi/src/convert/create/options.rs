@@ -2,7 +2,7 @@
 //!
 //! Owns: moby's values for namespaces, and its error texts.
 
-use super::{Context, bytes};
+use super::Context;
 use crate::convert::{non_negative, task::container_id};
 use wsw_api::exec::Size;
 use wsw_api::standalone::{Device, DeviceRequest, HostOptions, Namespace, device_rules};
@@ -162,7 +162,7 @@ fn storage(host: &api::HostConfig) -> Result<u64> {
         if !key.eq_ignore_ascii_case("size") {
             return Err(Error::invalid(format!("unknown option {key}")));
         }
-        size = bytes(value).ok_or_else(|| {
+        size = wsw_api::values::size(value).ok_or_else(|| {
             Error::invalid(format!("HostConfig.StorageOpt: invalid size: '{value}'"))
         })?;
     }

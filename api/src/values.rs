@@ -1,11 +1,13 @@
-//! Parses the value syntaxes of Go and docker: numbers, durations, sizes, CPUs, shell words, CSV
-//! records.
+//! The one parser of each kind of value, in the syntax of Go and docker: numbers, booleans, durations,
+//! sizes, CPUs, shell words and CSV records. Flags, labels, options and Dockerfiles all use these.
 //!
-//! The error texts are those of Go's standard library, because docker prints them. Pure functions.
+//! The errors of the `parse_` functions have the texts of Go's standard library, because docker prints
+//! them.
 
+use crate::subnet::Subnet;
+use crate::time::Nanos;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-
-use wsw_engine_types::Map;
 
 const NANOS: [(&str, i64); 8] = [
     ("ns", 1),
@@ -26,12 +28,21 @@ fn range(function: &str, text: &str) -> String {
     format!("strconv.{function}: parsing {text:?}: value out of range")
 }
 
-pub fn parse_bool(text: &str) -> Result<bool, String> {
+pub fn boolean(text: &str) -> Option<bool> {
     match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(syntax("ParseBool", text)),
+        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
+        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
+        _ => None,
     }
+}
+
+/// Parses the value of an option that is true when it stands alone.
+pub fn switch(text: &str) -> Option<bool> {
+    boolean(text).or(text.is_empty().then_some(true))
+}
+
+pub fn parse_bool(text: &str) -> Result<bool, String> {
+    boolean(text).ok_or_else(|| syntax("ParseBool", text))
 }
 
 /// Splits the base prefix off a number, as Go does for base 0.
@@ -136,8 +147,27 @@ pub fn parse_duration(text: &str) -> Result<i64, String> {
     Ok((sign * total).round() as i64)
 }
 
-/// Converts sizes like "512m", "2g", "1KiB" to bytes (powers of 1024).
+/// Parses a duration that is not negative.
+pub fn duration(text: &str) -> Option<Nanos> {
+    parse_duration(text).ok()?.try_into().ok()
+}
+
+/// Converts sizes like "512m", "1.5g" and "1KiB" to bytes, in powers of 1,024.
 pub fn parse_bytes(text: &str) -> Result<i64, String> {
+    scaled(text, 1024.0)
+}
+
+/// Parses a size in powers of 1,024.
+pub fn size(text: &str) -> Option<u64> {
+    parse_bytes(text.trim()).ok()?.try_into().ok()
+}
+
+/// Parses a size in powers of 1,000, as Docker does for logs.
+pub fn decimal_size(text: &str) -> Option<u64> {
+    scaled(text.trim(), 1000.0).ok()?.try_into().ok()
+}
+
+fn scaled(text: &str, base: f64) -> Result<i64, String> {
     let invalid = || format!("invalid size: '{text}'");
     let end = text
         .rfind(|c: char| c.is_ascii_digit() || c == '.' || c == ' ')
@@ -148,17 +178,14 @@ pub fn parse_bytes(text: &str) -> Result<i64, String> {
         text.split_at(end + 1)
     };
     let value = parse_float(number)?;
-    if value < 0.0 {
-        return Err(invalid());
-    }
     let lower = suffix.to_lowercase();
     let power = match lower.as_str() {
         "" | "b" => 0,
-        "k" | "kb" | "kib" => 1,
-        "m" | "mb" | "mib" => 2,
-        "g" | "gb" | "gib" => 3,
-        "t" | "tb" | "tib" => 4,
-        "p" | "pb" | "pib" => 5,
+        "k" | "kb" | "ki" | "kib" => 1,
+        "m" | "mb" | "mi" | "mib" => 2,
+        "g" | "gb" | "gi" | "gib" => 3,
+        "t" | "tb" | "ti" | "tib" => 4,
+        "p" | "pb" | "pi" | "pib" => 5,
         _ => {
             return Err(format!(
                 "invalid suffix: '{}'",
@@ -166,7 +193,9 @@ pub fn parse_bytes(text: &str) -> Result<i64, String> {
             ));
         }
     };
-    Ok((value * 1024f64.powi(power)) as i64)
+    let bytes = value * base.powi(power);
+    let fits = (0.0..=i64::MAX as f64).contains(&bytes);
+    fits.then_some(bytes as i64).ok_or_else(invalid)
 }
 
 /// Converts "1.5" or "3/2" CPUs to billionths.
@@ -322,36 +351,15 @@ pub fn extra_host(value: &str) -> Result<String, String> {
 
 /// Parses a comma-separated list of networks and clears the host bits, like Go's `ParseCIDR`.
 pub fn parse_cidrs(text: &str) -> Result<Vec<String>, String> {
-    text.split(',')
-        .map(|part| parse_cidr(part.trim()))
-        .collect()
-}
-
-fn parse_cidr(text: &str) -> Result<String, String> {
-    let invalid = || format!("invalid string being converted to CIDR: {text}");
-    let (address, bits) = text.split_once('/').ok_or_else(invalid)?;
-    let bits: u32 = bits.parse().map_err(|_| invalid())?;
-    match address.parse::<IpAddr>().map_err(|_| invalid())? {
-        IpAddr::V4(ip) if bits <= 32 => {
-            let mask = u32::MAX.checked_shl(32 - bits).unwrap_or(0);
-            Ok(format!(
-                "{}/{bits}",
-                std::net::Ipv4Addr::from_bits(ip.to_bits() & mask)
-            ))
-        }
-        IpAddr::V6(ip) if bits <= 128 => {
-            let mask = u128::MAX.checked_shl(128 - bits).unwrap_or(0);
-            Ok(format!(
-                "{}/{bits}",
-                std::net::Ipv6Addr::from_bits(ip.to_bits() & mask)
-            ))
-        }
-        _ => Err(invalid()),
-    }
+    let parse = |part: &str| match part.parse::<Subnet>() {
+        Ok(subnet) => Ok(subnet.to_string()),
+        Err(_) => Err(format!("invalid string being converted to CIDR: {part}")),
+    };
+    text.split(',').map(str::trim).map(parse).collect()
 }
 
 /// Splits `key=value` arguments; one without `=` has an empty value.
-pub fn pairs(list: &[String]) -> Map {
+pub fn pairs(list: &[String]) -> BTreeMap<String, String> {
     list.iter()
         .map(|text| text.split_once('=').unwrap_or((text, "")))
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
@@ -419,6 +427,44 @@ mod tests {
             parse_cpus("0.0000000001").unwrap_err(),
             "value is too precise"
         );
+    }
+
+    #[test]
+    fn sizes_have_one_syntax_and_two_bases() {
+        for (text, binary, decimal) in [
+            ("512", 512, 512),
+            (" 7b", 7, 7),
+            ("10KB", 10 << 10, 10_000),
+            ("2.5m", 5 << 19, 2_500_000),
+            ("64Mi", 64 << 20, 64_000_000),
+            ("1 gib", 1 << 30, 1_000_000_000),
+        ] {
+            assert_eq!(
+                (size(text), decimal_size(text)),
+                (Some(binary), Some(decimal))
+            );
+        }
+        for bad in [
+            "",
+            "-1",
+            "ten",
+            "10mm",
+            "1.m.",
+            "1  g",
+            "nan g",
+            "99999999999p",
+            "0x10",
+        ] {
+            assert_eq!((size(bad), decimal_size(bad)), (None, None), "{bad}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_text_panics(text in "[-+0-9.,/ \"'a-ckmsxµé]{0,10}") {
+            let _ = (size(&text), duration(&text), parse_int(&text), parse_cpus(&text));
+            let _ = (split_words(&text), split_csv(&text), parse_cidrs(&text));
+        }
     }
 
     #[test]
