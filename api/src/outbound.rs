@@ -11,7 +11,8 @@
 
 mod net;
 
-use net::{GUARDED, Net, from_translated};
+use crate::subnet::Subnet;
+use net::{GUARDED, from_translated, is_one_address};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -42,7 +43,7 @@ enum Target {
     Name(String),
     /// Suffix of names, with its leading dot.
     Below(String),
-    Net(Net),
+    Net(Subnet),
 }
 
 impl Outbound {
@@ -90,7 +91,7 @@ impl Outbound {
             .filter(|entry| entry.port.is_none_or(|wanted| wanted == port))
             .any(|entry| match (&entry.target, guard) {
                 (Target::Net(net), Some(guard)) => guard.includes(net) && net.contains(address),
-                (Target::Net(net), None) => net.contains(address) && (!own || net.is_one()),
+                (Target::Net(net), None) => net.contains(address) && (!own || is_one_address(net)),
                 (Target::Name(listed), Some(_)) => by_localhost && listed == LOCALHOST,
                 (_, Some(_)) => false,
                 (_, None) if own => false,
@@ -161,7 +162,7 @@ impl Target {
             return Ok(Self::Any);
         }
         if text.contains('/') || text.parse::<IpAddr>().is_ok() {
-            return Net::parse(text).map(Self::Net);
+            return net::parse(text).map(Self::Net);
         }
         match text.strip_prefix('*') {
             Some(below) if below.starts_with('.') => {
@@ -187,14 +188,8 @@ impl fmt::Display for Target {
             Self::Any => f.write_str("*"),
             Self::Name(name) => f.write_str(name),
             Self::Below(suffix) => write!(f, "*{suffix}"),
-            Self::Net(Net {
-                address: IpAddr::V4(address),
-                prefix,
-            }) => write!(f, "{address}/{prefix}"),
-            Self::Net(Net {
-                address: IpAddr::V6(address),
-                prefix,
-            }) => write!(f, "[{address}/{prefix}]"),
+            Self::Net(net) if net.base().is_ipv4() => write!(f, "{net}"),
+            Self::Net(net) => write!(f, "[{net}]"),
         }
     }
 }

@@ -19,25 +19,34 @@ pub struct ParseError(pub String);
 
 impl Subnet {
     /// `0.0.0.0/32`, which contains no address of a host.
-    pub const UNSPECIFIED: Self = Self {
-        base: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        prefix: 32,
-    };
+    pub const UNSPECIFIED: Self = Self::v4(Ipv4Addr::UNSPECIFIED, 32);
+
+    /// The IPv4 range that contains the address. A prefix above 32 counts as 32.
+    pub const fn v4(address: Ipv4Addr, prefix: u8) -> Self {
+        let (prefix, mask) = match u32::MAX.checked_shr(prefix as u32) {
+            Some(rest) => (prefix, !rest),
+            None => (32, u32::MAX),
+        };
+        let base = IpAddr::V4(Ipv4Addr::from_bits(address.to_bits() & mask));
+        Self { base, prefix }
+    }
+
+    /// The same for IPv6, and 128.
+    pub const fn v6(address: Ipv6Addr, prefix: u8) -> Self {
+        let (prefix, mask) = match u128::MAX.checked_shr(prefix as u32) {
+            Some(rest) => (prefix, !rest),
+            None => (128, u128::MAX),
+        };
+        let base = IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & mask));
+        Self { base, prefix }
+    }
 
     /// The range of this size that contains the address; none for a prefix that is too long.
     pub fn new(address: IpAddr, prefix: u8) -> Option<Self> {
-        let base = match address {
-            IpAddr::V4(four) if prefix <= 32 => {
-                let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
-                IpAddr::V4(Ipv4Addr::from(u32::from(four) & mask))
-            }
-            IpAddr::V6(six) if prefix <= 128 => {
-                let mask = u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
-                IpAddr::V6(Ipv6Addr::from(u128::from(six) & mask))
-            }
-            _ => return None,
-        };
-        Some(Self { base, prefix })
+        match address {
+            IpAddr::V4(four) => (prefix <= 32).then(|| Self::v4(four, prefix)),
+            IpAddr::V6(six) => (prefix <= 128).then(|| Self::v6(six, prefix)),
+        }
     }
 
     /// First address.
@@ -74,13 +83,14 @@ impl Subnet {
         Self::new(address, self.prefix).as_ref() == Some(self)
     }
 
+    /// True if the other range lies within this one.
+    pub fn includes(&self, other: &Self) -> bool {
+        self.prefix <= other.prefix && self.contains(other.base)
+    }
+
     /// True if the ranges have an address in common.
     pub fn overlaps(&self, other: &Self) -> bool {
-        if self.prefix <= other.prefix {
-            self.contains(other.base)
-        } else {
-            other.contains(self.base)
-        }
+        self.includes(other) || other.includes(self)
     }
 }
 

@@ -5,6 +5,7 @@
 use std::net::Ipv4Addr;
 use wsw_api::Error as Refusal;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::subnet::Subnet;
 
 /// Prefix length of a network with an address for each of the 1,024 ports of a bridge.
 pub(crate) const PREFIX: u8 = 22;
@@ -25,65 +26,30 @@ const LAST: Pool = pool([10, 128, 0, 0], 9);
 /// Some VPN clients set two routes to half of all addresses each instead of a default route.
 const HALF_PREFIX: u8 = 1;
 
-const fn pool(base: [u8; 4], prefix: u8) -> Pool {
+const fn pool([a, b, c, d]: [u8; 4], prefix: u8) -> Pool {
     Pool {
-        range: Subnet {
-            base: u32::from_be_bytes(base),
-            prefix,
-        },
+        range: Subnet::v4(Ipv4Addr::new(a, b, c, d), prefix),
         size: PREFIX,
     }
 }
 
-/// Network by its first address and prefix length.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Subnet {
-    pub base: u32,
-    pub prefix: u8,
+/// Parses an IPv4 network by its first address: `10.128.4.0/22`. The default length is [`PREFIX`].
+pub(crate) fn parse_subnet(text: &str) -> Option<Subnet> {
+    let (base, prefix) = match text.trim().split_once('/') {
+        Some((base, prefix)) => (base, prefix.parse().ok().filter(|prefix| *prefix > 0)?),
+        None => (text.trim(), PREFIX),
+    };
+    let base = base.parse::<Ipv4Addr>().ok()?.into();
+    Subnet::new(base, prefix).filter(|subnet| subnet.base() == base)
 }
 
-impl Subnet {
-    /// Parses `10.128.4.0/22`; the default length is [`PREFIX`].
-    pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (base, prefix) = text
-            .trim()
-            .split_once('/')
-            .map_or((text.trim(), Some(PREFIX)), |(base, prefix)| {
-                (base, prefix.parse().ok())
-            });
-        let prefix = prefix.filter(|prefix| (1..=32).contains(prefix))?;
-        let base = u32::from(base.parse::<Ipv4Addr>().ok()?);
-        Some(Self { base, prefix }).filter(|subnet| base & !subnet.mask() == 0)
-    }
-
-    pub(crate) fn gateway(self) -> Ipv4Addr {
-        Ipv4Addr::from(self.base + 1)
-    }
-
-    fn mask(self) -> u32 {
-        u32::MAX << (32 - self.prefix)
-    }
-
-    pub(crate) fn addresses(self) -> u32 {
-        1 << (32 - self.prefix)
-    }
-
-    fn overlaps(self, other: Self) -> bool {
-        let mask = self.mask() & other.mask();
-        self.base & mask == other.base & mask
-    }
+/// First address of an IPv4 network, as a number.
+pub(crate) fn first(subnet: Subnet) -> u32 {
+    subnet.bounds_v4().map_or(0, |(first, _)| first)
 }
 
-impl From<Subnet> for wsw_api::subnet::Subnet {
-    fn from(own: Subnet) -> Self {
-        Self::new(Ipv4Addr::from(own.base).into(), own.prefix).unwrap_or(Self::UNSPECIFIED)
-    }
-}
-
-impl std::fmt::Display for Subnet {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}/{}", Ipv4Addr::from(self.base), self.prefix)
-    }
+pub(crate) fn gateway(subnet: Subnet) -> Ipv4Addr {
+    Ipv4Addr::from(first(subnet) + 1)
 }
 
 /// Address range that is split into networks of one size.
@@ -95,25 +61,22 @@ pub struct Pool {
 
 impl Pool {
     /// A pool of one network; none for IPv6.
-    pub(crate) fn single(subnet: wsw_api::subnet::Subnet) -> Option<Self> {
-        let ((base, _), prefix) = (subnet.bounds_v4()?, subnet.prefix());
-        Some(Self {
-            range: Subnet { base, prefix },
-            size: prefix,
-        })
+    pub(crate) fn single(range: Subnet) -> Option<Self> {
+        let size = range.prefix();
+        range.base().is_ipv4().then_some(Self { range, size })
     }
 
     fn has(&self, subnet: Subnet) -> bool {
-        subnet.prefix == self.size && subnet.overlaps(self.range)
+        subnet.prefix() == self.size && subnet.overlaps(&self.range)
     }
 
     /// All of its networks, starting at one that depends on `seed`, so that two daemons of a
     /// machine rarely choose the same.
     fn networks(self, seed: u32) -> impl Iterator<Item = Subnet> {
-        let count = 1_u32 << (self.size - self.range.prefix);
-        let subnet = move |step| Subnet {
-            base: self.range.base + (seed % count + step) % count * (1 << (32 - self.size)),
-            prefix: self.size,
+        let count = 1_u32 << (self.size - self.range.prefix());
+        let subnet = move |step: u32| {
+            let offset = (seed % count + step) % count * (1 << (32 - self.size));
+            Subnet::v4((first(self.range) + offset).into(), self.size)
         };
         (0..count).map(subnet)
     }
@@ -138,7 +101,7 @@ fn one(text: &str) -> Result<Pool, String> {
             .ok_or_else(|| format!("invalid field '{field}' must be a key=value pair"))?;
         match key {
             "base" => {
-                let parsed = Subnet::parse(value).filter(|_| value.contains('/'));
+                let parsed = parse_subnet(value).filter(|_| value.contains('/'));
                 range = Some(parsed.ok_or_else(|| {
                     format!("invalid base prefix {value:?}: use an IPv4 network as 10.10.0.0/16")
                 })?);
@@ -156,10 +119,10 @@ fn one(text: &str) -> Result<Pool, String> {
     let (Some(range), Some(size)) = (range, size) else {
         return Err(format!("{text}: use base=NETWORK,size=PREFIX"));
     };
-    if !(range.prefix..=SMALLEST).contains(&size) {
+    if !(range.prefix()..=SMALLEST).contains(&size) {
         return Err(format!(
             "invalid size {size}: a network of {range} has a prefix of {} to {SMALLEST}",
-            range.prefix
+            range.prefix()
         ));
     }
     Ok(Pool { range, size })
@@ -182,18 +145,10 @@ impl UsedNetworks {
             let network = hex(fields.next())?;
             let gateway = hex(fields.next())?;
             let mask = hex(fields.nth(4))?;
-            let subnet = Subnet {
-                base: network,
-                prefix: u8::try_from(mask.count_ones()).ok()?,
-            };
-            Some((subnet, gateway == 0)).filter(|_| subnet.prefix > HALF_PREFIX)
+            let subnet = Subnet::v4(network.into(), u8::try_from(mask.count_ones()).ok()?);
+            Some((subnet, gateway == 0)).filter(|_| subnet.prefix() > HALF_PREFIX)
         };
-        let servers = servers
-            .map(|server| Subnet {
-                base: server.into(),
-                prefix: 32,
-            })
-            .collect();
+        let servers = servers.map(|server| Subnet::v4(server, 32)).collect();
         Self {
             routes: routes.lines().skip(1).filter_map(row).collect(),
             servers,
@@ -234,7 +189,7 @@ pub(crate) fn choose(
             .map(|(route, _)| route);
         !routes
             .chain(&used.servers)
-            .any(|other| subnet.overlaps(*other))
+            .any(|other| subnet.overlaps(other))
     };
     let found = candidates()
         .find(|subnet| is_free(subnet, false))
@@ -253,9 +208,9 @@ mod tests {
     fn used(routes: &[(&str, bool)]) -> UsedNetworks {
         let mut text = "Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT\neth0 00000000 0100000A 0003 0 0 0 00000000 0 0 0\n".to_owned();
         for (network, via) in routes {
-            let subnet = Subnet::parse(network).unwrap();
-            let base = subnet.base.to_be();
-            let mask = subnet.mask().to_be();
+            let subnet = parse_subnet(network).unwrap();
+            let base = first(subnet).to_be();
+            let mask = (u32::MAX << (32 - subnet.prefix())).to_be();
             let gateway = if *via { "0100000A" } else { "00000000" };
             text += &format!("x {base:08X} {gateway} 0001 0 0 0 {mask:08X} 0 0 0\n");
         }
@@ -267,7 +222,7 @@ mod tests {
             given,
             &used(routes),
             1,
-            known.map(|text| Subnet::parse(text).unwrap()),
+            known.map(|text| parse_subnet(text).unwrap()),
         )
         .map_or_else(|error| error.to_string(), |subnet| subnet.to_string())
     }
@@ -278,7 +233,7 @@ mod tests {
         for mask in ["00FFFFFF", "FFFFFF00"] {
             let table = format!("Iface\neth0 00000000 00000000 0001 0 0 0 {mask} 0 0 0\n");
             let used = UsedNetworks::read(&table, std::iter::empty());
-            assert_eq!(used.routes[0].0.prefix, 24);
+            assert_eq!(used.routes[0].0.prefix(), 24);
         }
     }
 
@@ -310,7 +265,7 @@ mod tests {
         used.add(
             ["172.17.4.0/22", "172.17.8.0/24"]
                 .iter()
-                .filter_map(|text| Subnet::parse(text)),
+                .filter_map(|text| parse_subnet(text)),
         );
         let free = choose(&[], &used, 1, None).unwrap();
         assert_eq!(free.to_string(), "172.17.12.0/22");

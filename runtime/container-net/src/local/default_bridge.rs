@@ -38,7 +38,7 @@ pub struct DefaultBridge {
     /// File with the chosen subnet.
     file: PathBuf,
     /// Outside of the state, for readers that must not wait.
-    subnet: watch::Sender<Option<pools::Subnet>>,
+    subnet: watch::Sender<Option<Subnet>>,
     firewall: Arc<Firewall>,
     state: Mutex<State>,
 }
@@ -88,7 +88,7 @@ impl DefaultBridge {
         firewall: Arc<Firewall>,
     ) -> Self {
         let file = directory.join("network");
-        let subnet = pools::Subnet::parse(&std::fs::read_to_string(&file).unwrap_or_default());
+        let subnet = pools::parse_subnet(&std::fs::read_to_string(&file).unwrap_or_default());
         let this = Self {
             template: template(id, defaults),
             mtu: defaults.mtu,
@@ -118,20 +118,20 @@ impl DefaultBridge {
         &self.template.link
     }
 
-    fn subnet(&self) -> Option<pools::Subnet> {
+    fn subnet(&self) -> Option<Subnet> {
         *self.subnet.borrow()
     }
 
-    fn network(&self, subnet: pools::Subnet) -> LocalNetwork {
+    fn network(&self, subnet: Subnet) -> LocalNetwork {
         LocalNetwork {
-            subnet: subnet.into(),
-            gateway: subnet.gateway(),
+            subnet,
+            gateway: pools::gateway(subnet),
             ..self.template.clone()
         }
     }
 
     /// Passes the subnet to the firewall; none without the bridge.
-    fn declare(&self, subnet: Option<pools::Subnet>) {
+    fn declare(&self, subnet: Option<Subnet>) {
         let bridge = subnet.map(|subnet| rules::bridge(&self.network(subnet), Vec::new));
         self.firewall
             .declare(Owner::DefaultBridge, Vec::from_iter(bridge));
@@ -143,7 +143,7 @@ impl DefaultBridge {
         Some(Bridge {
             name: self.name().to_owned(),
             subnet: subnet.to_string(),
-            gateway: subnet.gateway(),
+            gateway: pools::gateway(subnet),
             ipv6: self.template.ipv6,
             mtu: self.mtu,
         })
@@ -151,7 +151,7 @@ impl DefaultBridge {
 
     /// Chooses the subnet, because scripts read it before they start a container. The bridge gets
     /// another one only if the node has a route to it by then.
-    pub fn reserve(&self) -> Option<pools::Subnet> {
+    pub fn reserve(&self) -> Option<Subnet> {
         if let Ok(false) = interfaces::exists(self.name()) {
             // The first container reports the error.
             let _ = self.choose_subnet();
@@ -167,13 +167,13 @@ impl DefaultBridge {
     /// Address, prefix length and gateway of a container.
     pub fn endpoint(&self, task: TaskId) -> Option<(Ipv4Addr, u8, Ipv4Addr)> {
         let (address, subnet) = (self.address_of(task)?, self.subnet()?);
-        Some((address, subnet.prefix, subnet.gateway()))
+        Some((address, subnet.prefix(), pools::gateway(subnet)))
     }
 
     /// IPv6 address of a container.
     pub fn ipv6_of(&self, task: TaskId) -> Option<Ipv6Interface> {
         let range = self.template.ipv6?;
-        let offset = u32::from(self.address_of(task)?).checked_sub(self.subnet()?.base)?;
+        let offset = u32::from(self.address_of(task)?).checked_sub(pools::first(self.subnet()?))?;
         self.template.ipv6_interface(range.nth_v6(offset))
     }
 
@@ -236,7 +236,7 @@ impl DefaultBridge {
         Ok(())
     }
 
-    fn bring_up(&self, state: &mut State) -> Result<pools::Subnet> {
+    fn bring_up(&self, state: &mut State) -> Result<Subnet> {
         let mut exists =
             interfaces::exists(self.name()).map_err(|e| failed("list interfaces", &e))?;
         if let Some(subnet) = self.subnet().filter(|_| exists && state.is_up) {
@@ -262,11 +262,11 @@ impl DefaultBridge {
         Ok(subnet)
     }
 
-    fn choose_subnet(&self) -> Result<pools::Subnet> {
+    fn choose_subnet(&self) -> Result<Subnet> {
         let subnet = pools::choose(&self.pools, &plan::used(), self.seed, self.subnet())?;
         // Earlier versions only know networks of the default size, by their first address.
-        let text = if subnet.prefix == PREFIX {
-            Ipv4Addr::from(subnet.base).to_string()
+        let text = if subnet.prefix() == PREFIX {
+            subnet.base().to_string()
         } else {
             subnet.to_string()
         };
@@ -275,22 +275,17 @@ impl DefaultBridge {
         Ok(subnet)
     }
 
-    fn take_address(
-        &self,
-        state: &mut State,
-        mut subnet: pools::Subnet,
-        task: TaskId,
-    ) -> Result<Ipv4Addr> {
+    fn take_address(&self, state: &mut State, subnet: Subnet, task: TaskId) -> Result<Ipv4Addr> {
         if let Some(address) = state.taken.get(&task) {
             return Ok(*address);
         }
         // A bridge has no ports for more addresses.
-        subnet.prefix = subnet.prefix.max(PREFIX);
+        let subnet = Subnet::v4(pools::first(subnet).into(), subnet.prefix().max(PREFIX));
         let taken = state.taken.values().copied().collect();
         let free = self.network(subnet).choose(None, &taken, state.last);
         let address = free.map_err(|_| {
             // Without the network's own address, the gateway and the broadcast address.
-            let count = subnet.addresses() - 3;
+            let count = (1_u32 << (32 - subnet.prefix())) - 3;
             Error::Temporary(format!(
                 "network: all {count} addresses of this node are taken"
             ))
@@ -370,7 +365,7 @@ mod tests {
         let bridge =
             DefaultBridge::open(path, "0", Vec::new(), &defaults, Firewall::new("0", path));
         let mut state = State::default();
-        let base = pools::Subnet::parse("10.128.0.0/22").unwrap();
+        let base = pools::parse_subnet("10.128.0.0/22").unwrap();
         let first = bridge.take_address(&mut state, base, task(0)).unwrap();
         assert_eq!(
             (

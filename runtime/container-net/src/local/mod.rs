@@ -37,7 +37,7 @@ pub use default_bridge::DefaultBridge;
 use crate::firewall::Firewall;
 use crate::interface::JoinWatch;
 use crate::overlay::Router;
-use crate::pools::{self, Pool};
+use crate::pools::Pool;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -72,7 +72,7 @@ struct State {
     last: BTreeMap<NetworkId, Ipv4Addr>,
     containers: BTreeMap<TaskId, ContainerEntry>,
     /// Subnet of the default bridge, which may have no route yet.
-    reserved: Option<pools::Subnet>,
+    reserved: Option<wsw_api::subnet::Subnet>,
 }
 
 /// Container with its endpoints, and where its files are.

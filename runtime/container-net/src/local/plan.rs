@@ -16,7 +16,7 @@ use wsw_api::{NetworkId, Time};
 
 impl LocalNetworks {
     /// Keeps the subnet of the default bridge from being chosen.
-    pub fn avoid(&self, subnet: Option<pools::Subnet>) {
+    pub fn avoid(&self, subnet: Option<Subnet>) {
         self.lock().reserved = subnet;
     }
 
@@ -102,10 +102,10 @@ impl LocalNetworks {
         let mut used = used();
         let others = others.iter().map(|other| other.subnet);
         let taken = others.chain(self.router.subnets());
-        used.add(taken.filter_map(|subnet| pools::Subnet::parse(&subnet.to_string())));
+        used.add(taken);
         used.add(self.lock().reserved.into_iter());
         let chosen = pools::choose(&self.pools, &used, seed(&self.id), None)?;
-        Ok((chosen.into(), chosen.gateway()))
+        Ok((chosen, pools::gateway(chosen)))
     }
 }
 
