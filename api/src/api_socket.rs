@@ -2,11 +2,10 @@
 //!
 //! Owns: their files, and the rule for which mount becomes which socket.
 
+use crate::labels::API;
 use crate::spec::{ContainerSpec, Mount, MountKind};
 use std::path::Path;
 
-/// Container label that asks for the read-only socket, and its only value.
-pub const LABEL: &str = "wsw.api";
 pub const DISCOVERY: &str = "discovery";
 
 /// Directory of the sockets in the exec root. Only root can enter it.
@@ -19,10 +18,7 @@ pub const DOCKER_PATHS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"]
 const OWN_PATHS: [&str; 2] = ["/var/run/wsw/wsw.sock", "/run/wsw/wsw.sock"];
 
 pub fn wants_discovery(container: &ContainerSpec) -> bool {
-    container
-        .labels
-        .get(LABEL)
-        .is_some_and(|it| it == DISCOVERY)
+    container.labels.get(API).is_some_and(|it| it == DISCOVERY)
 }
 
 fn is_one_of(paths: [&str; 2], path: &str) -> bool {
@@ -80,7 +76,7 @@ mod tests {
         let mut container = ContainerSpec::default();
         container
             .labels
-            .extend(label.then(|| (LABEL.into(), DISCOVERY.into())));
+            .extend(label.then(|| (API.into(), DISCOVERY.into())));
         let bind = |(source, target): &(&str, &str)| Mount {
             kind: MountKind::Bind,
             source: (*source).into(),

@@ -87,7 +87,7 @@ pub enum Feature {
     Gateway,
     /// Releases of stacks, and builds on other nodes.
     Releases,
-    /// The labels of [`crate::host_labels`] and [`crate::service_labels`], and log drivers with a
+    /// The labels that have this feature in [`crate::labels::ALL`], and log drivers with a
     /// receiver.
     ServiceOptions,
     /// Requests of the Engine API between nodes.

@@ -1,13 +1,11 @@
 //! Commands that run in a container after its start and before its stop: the labels `wsw.post-start` and
 //! `wsw.pre-stop`.
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::exec::Command;
+use crate::labels;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-pub const POST_START: &str = "wsw.post-start";
-pub const PRE_STOP: &str = "wsw.pre-stop";
 
 /// One item of a label's JSON list. The keys are those of the Compose specification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -50,17 +48,16 @@ pub fn parse(labels: &BTreeMap<String, String>, name: &str) -> Result<Vec<Comman
     };
     let hooks = serde_json::from_str::<Vec<Hook>>(value).ok();
     let hooks = hooks.filter(|all| all.iter().all(|hook| !hook.command.is_empty()));
-    let hooks = hooks.ok_or_else(|| {
-        Error::invalid(format!(
-            r#"label {name}: use a JSON list such as [{{"command": ["touch", "/ready"], "user": "root"}}]"#
-        ))
-    })?;
+    let wanted = || labels::find(name).map(|label| label.kind.describe());
+    let hooks = hooks
+        .ok_or_else(|| labels::refused(name, format!("use {}", wanted().unwrap_or_default())))?;
     Ok(hooks.into_iter().map(Command::from).collect())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::labels::PRE_STOP;
 
     fn read(value: &str) -> Result<Vec<Command>> {
         parse(&[(PRE_STOP.into(), value.into())].into(), PRE_STOP)

@@ -1,12 +1,16 @@
 //! Container labels that give the tasks of a service options of `docker run`, and secrets as
 //! environment variables.
 //!
-//! Owns: their names and values. They become the [`HostOptions`] that standalone containers have.
+//! Owns: their effect. They become the [`HostOptions`] that standalone containers have.
 
-use crate::api_socket;
 use crate::confine::{Confinement, Seccomp};
-use crate::error::{Error, Result};
-use crate::hooks::{self, POST_START, PRE_STOP};
+use crate::error::Result;
+use crate::feature::Feature;
+use crate::labels::{
+    self, CGROUPNS, CPU_SHARES, CPUSET, DEVICE_RULES, DEVICES, DOMAINNAME, GPUS, Group,
+    IMAGE_MOUNT, IPC, Labels, MEMORY_SWAP, NETWORK_MODE, ONE_OFF, PID, POST_START, PRE_STOP,
+    PRIVILEGED, SECRET_ENV, SECURITY_OPT, SHM_SIZE, TMPFS, UTS,
+};
 use crate::payload::{PayloadKind, PayloadRef};
 use crate::reference::Parts;
 use crate::spec::ContainerSpec;
@@ -14,66 +18,22 @@ use crate::standalone::{
     Device, DeviceRequest, HostOptions, ImageMount, Namespace, NetworkMode, device_rules,
     read_tmpfs, security_option,
 };
-use std::collections::BTreeMap;
+use crate::{hooks, values};
 
-pub const PRIVILEGED: &str = "wsw.privileged";
-pub const DEVICES: &str = "wsw.devices";
-pub const DEVICE_RULES: &str = "wsw.device-cgroup-rules";
-pub const GPUS: &str = "wsw.gpus";
-pub const SHM_SIZE: &str = "wsw.shm-size";
-pub const SECURITY_OPT: &str = "wsw.security-opt";
-pub const PID: &str = "wsw.pid";
-pub const IPC: &str = "wsw.ipc";
-pub const UTS: &str = "wsw.uts";
-pub const CGROUPNS: &str = "wsw.cgroupns";
-pub const CPUSET: &str = "wsw.cpuset";
-pub const CPU_SHARES: &str = "wsw.cpu-shares";
-pub const MEMORY_SWAP: &str = "wsw.memory-swap";
-pub const DOMAINNAME: &str = "wsw.domainname";
-/// `none`, or `service:NAME`.
-pub const NETWORK_MODE: &str = "wsw.network-mode";
 /// Beginning of a value that names the service whose namespace a task joins.
 pub const SERVICE: &str = "service:";
-/// Marks the task of `wsw service run`, and names the service that it was copied from. Such a task is
-/// started by a client.
-pub const ONE_OFF: &str = "wsw.one-off";
-/// Beginning of `wsw.tmpfs.TARGET=OPTIONS`: further options of a tmpfs mount.
-pub const TMPFS: &str = "wsw.tmpfs.";
-/// Beginning of `wsw.image-mount.TARGET=IMAGE [PATH]`: files of an image, read-only.
-pub const IMAGE_MOUNT: &str = "wsw.image-mount.";
-/// Beginning of `wsw.secret-env.VARIABLE=SECRET`.
-pub const SECRET_ENV: &str = "wsw.secret-env.";
 
-const OPTIONS: [&str; 18] = [
-    api_socket::LABEL,
-    PRIVILEGED,
-    DEVICES,
-    DEVICE_RULES,
-    GPUS,
-    SHM_SIZE,
-    SECURITY_OPT,
-    PID,
-    IPC,
-    UTS,
-    CGROUPNS,
-    CPUSET,
-    CPU_SHARES,
-    MEMORY_SWAP,
-    DOMAINNAME,
-    NETWORK_MODE,
-    POST_START,
-    PRE_STOP,
-];
 /// Labels that can name a service to join.
 const JOINS: [&str; 4] = [NETWORK_MODE, PID, IPC, UTS];
 
 /// True for a label that only containers can have.
 pub fn is_option(name: &str) -> bool {
-    OPTIONS.contains(&name) || name.starts_with(IMAGE_MOUNT) || name.starts_with(TMPFS)
+    labels::group(name) == Some(Group::Host)
 }
 
+/// True for a label that only tasks of services can have.
 pub fn is_known(name: &str) -> bool {
-    is_option(name) || name.starts_with(SECRET_ENV) || name == ONE_OFF
+    matches!(labels::group(name), Some(Group::Host | Group::Task))
 }
 
 impl ContainerSpec {
@@ -87,13 +47,14 @@ impl ContainerSpec {
         self.labels.contains_key(ONE_OFF)
     }
 
-    /// True if only nodes with [`Feature::Compose`](crate::feature::Feature) can run its tasks.
-    pub fn has_compose_options(&self) -> bool {
-        let is_new = |name: &String| {
-            [NETWORK_MODE, POST_START, PRE_STOP, ONE_OFF].contains(&name.as_str())
-                || name.starts_with(TMPFS)
-        };
-        self.labels.keys().any(is_new) || self.joins().next().is_some() || self.clears_entrypoint()
+    /// Returns the newest feature that its options need of managers and of its node.
+    pub fn feature(&self) -> Option<Feature> {
+        let of_labels = labels::feature(&self.labels, &[Group::Host, Group::Task]);
+        let is_compose = self.joins().next().is_some() || self.clears_entrypoint();
+        let all = of_labels
+            .into_iter()
+            .chain(is_compose.then_some(Feature::Compose));
+        all.max_by_key(|feature| feature.level())
     }
 }
 
@@ -107,66 +68,47 @@ pub fn check(container: &ContainerSpec) -> Result<()> {
 }
 
 /// Adds the options of the labels. A joined service stands in the place of a container, by its name.
-pub fn apply(
-    labels: &BTreeMap<String, String>,
-    host: &mut HostOptions,
-    confinement: &mut Confinement,
-) -> Result<()> {
+pub fn apply(labels: &Labels, host: &mut HostOptions, confinement: &mut Confinement) -> Result<()> {
     for (name, value) in labels.iter().filter(|(name, _)| is_option(name)) {
-        set(name, value, host, confinement).map_err(|want| {
-            Error::invalid(format!("label {name}: {value:?} is not valid; use {want}"))
-        })?;
+        labels::check_value(name, value)?;
+        set(name, value, host, confinement).ok_or_else(|| labels::invalid(name, value))?;
     }
     Ok(())
 }
 
-/// The error describes the valid values.
+/// Returns none for a value that is not valid.
 fn set(
     name: &str,
     value: &str,
     host: &mut HostOptions,
     confinement: &mut Confinement,
-) -> Result<(), &'static str> {
+) -> Option<()> {
     let items = || value.split(',').map(str::trim);
-    let joined = value.strip_prefix(SERVICE).filter(|it| !it.is_empty());
+    let joined = value
+        .strip_prefix(SERVICE)
+        .filter(|service| !service.is_empty());
     let namespace = || match value {
-        _ if name != CGROUPNS
-            && let Some(service) = joined =>
-        {
-            Ok(Namespace::Container(service.into()))
-        }
-        "host" => Ok(Namespace::Host),
-        "private" => Ok(Namespace::Private),
-        "shareable" if name == IPC => Ok(Namespace::Shareable),
-        "none" if name == IPC => Ok(Namespace::WithoutMemory),
-        _ if name == IPC => Err("host, private, shareable, none or service:NAME"),
-        _ if name == CGROUPNS => Err("host or private"),
-        _ => Err("host, private or service:NAME"),
+        "host" => Some(Namespace::Host),
+        "private" => Some(Namespace::Private),
+        "shareable" if name == IPC => Some(Namespace::Shareable),
+        "none" if name == IPC => Some(Namespace::WithoutMemory),
+        _ => Some(Namespace::Container(joined?.into())),
     };
     match name {
-        api_socket::LABEL if value == api_socket::DISCOVERY => {}
-        api_socket::LABEL => return Err(api_socket::DISCOVERY),
-        PRIVILEGED => host.privileged = value.parse().map_err(|_| "true or false")?,
-        DEVICES => items()
-            .try_for_each(|item| add_device(item, host))
-            .ok_or("a list of PATH[:TARGET][:rwm] or of CDI names such as vendor.com/class=name")?,
+        PRIVILEGED => host.privileged = values::boolean(value)?,
+        DEVICES => items().try_for_each(|item| add_device(item, host))?,
         DEVICE_RULES => {
             let rules: Vec<String> = items().map(str::to_owned).collect();
-            host.device_rules = device_rules(&rules).map_err(|_| "rules such as c 13:* rwm")?;
+            host.device_rules = device_rules(&rules).ok()?;
         }
-        GPUS => {
-            let request = gpus(value).ok_or("all, a number, or device=ID[,ID]")?;
-            host.device_requests.push(request);
-        }
-        SHM_SIZE => host.shm_bytes = bytes(value).ok_or("a size such as 256m")?,
+        GPUS => host.device_requests.push(gpus(value)?),
+        SHM_SIZE => host.shm_bytes = values::size(value)?,
         SECURITY_OPT => {
             let before = confinement.seccomp.clone();
-            let is_valid = |item| security_option(item, confinement, host) == Ok(Some(()));
-            let is_profile = |now: &Seccomp| *now != before && matches!(now, Seccomp::Custom(_));
-            if !items().all(is_valid) || is_profile(&confinement.seccomp) {
-                return Err(
-                    "a list of no-new-privileges, seccomp=unconfined, apparmor=unconfined, systempaths=unconfined or label=…",
-                );
+            items().try_for_each(|item| security_option(item, confinement, host).ok()?)?;
+            let is_profile = matches!(confinement.seccomp, Seccomp::Custom(_));
+            if is_profile && confinement.seccomp != before {
+                return None;
             }
         }
         PID => host.pid = namespace()?,
@@ -176,39 +118,31 @@ fn set(
             host.cgroup = namespace()?;
             host.private_cgroups_on_v1 = host.cgroup == Namespace::Private;
         }
-        CPUSET if value.split([',', '-']).all(|it| it.parse::<u16>().is_ok()) => {
-            value.clone_into(&mut host.cpuset_cpus);
+        CPUSET
+            if value
+                .split([',', '-'])
+                .any(|cpu| cpu.parse::<u16>().is_err()) =>
+        {
+            return None;
         }
-        CPUSET => return Err("CPUs such as 0-3,6"),
-        CPU_SHARES => {
-            let shares = value.parse().ok().filter(|it| (2..=262_144).contains(it));
-            host.cpu_shares = shares.ok_or("a number from 2 to 262144")?;
-        }
-        MEMORY_SWAP if value == "-1" => host.memory_swap = -1,
+        CPUSET => value.clone_into(&mut host.cpuset_cpus),
+        CPU_SHARES => host.cpu_shares = value.parse().ok()?,
         MEMORY_SWAP => {
-            let size = bytes(value).and_then(|size| i64::try_from(size).ok());
-            host.memory_swap = size.ok_or("a size such as 2g, or -1")?;
+            host.memory_swap = values::parse_swap(value).ok().filter(|size| *size != 0)?
         }
-        DOMAINNAME if !value.contains(char::is_control) => value.clone_into(&mut host.domain),
-        DOMAINNAME => return Err("a domain name"),
+        DOMAINNAME if value.contains(char::is_control) => return None,
+        DOMAINNAME => value.clone_into(&mut host.domain),
         NETWORK_MODE if value == "none" => host.network = Some(NetworkMode::None),
-        NETWORK_MODE => {
-            let service = joined.ok_or("none or service:NAME")?;
-            host.network = Some(NetworkMode::Container(service.into()));
-        }
-        POST_START | PRE_STOP => {}
+        NETWORK_MODE => host.network = Some(NetworkMode::Container(joined?.into())),
         _ if let Some(target) = name.strip_prefix(TMPFS) => {
-            let want = "options such as exec,uid=1000, and an absolute target in the label's name";
-            let (_, options) = read_tmpfs(target, value).map_err(|_| want)?;
+            let (_, options) = read_tmpfs(target, value).ok()?;
             host.mount_options.insert(target.to_owned(), options);
         }
-        _ => {
-            let mount = image_mount(name, value);
-            let want = "IMAGE or IMAGE PATH, and an absolute target in the label's name";
-            host.image_mounts.push(mount.ok_or(want)?);
-        }
+        _ if name.starts_with(IMAGE_MOUNT) => host.image_mounts.push(image_mount(name, value)?),
+        // Hooks and the API's socket are no options of the container.
+        _ => {}
     }
-    Ok(())
+    Some(())
 }
 
 fn add_device(text: &str, host: &mut HostOptions) -> Option<()> {
@@ -269,10 +203,6 @@ fn image_mount(name: &str, value: &str) -> Option<ImageMount> {
     })
 }
 
-fn bytes(text: &str) -> Option<u64> {
-    crate::values::size(text).filter(|size| *size > 0)
-}
-
 /// Returns the images that a container's tasks need: its own, and those that it mounts.
 pub fn images(container: &ContainerSpec) -> Vec<String> {
     let labels = container.labels.iter();
@@ -288,7 +218,7 @@ pub fn secret_env(container: &ContainerSpec) -> Result<Vec<(&str, &PayloadRef)>>
         let Some(variable) = name.strip_prefix(SECRET_ENV) else {
             continue;
         };
-        let refused = |why: String| Error::invalid(format!("label {name}: {why}"));
+        let refused = |why: String| labels::refused(name, why);
         if variable.is_empty() || variable.contains(['=', '\0']) {
             return Err(refused("it names no variable".into()));
         }
@@ -355,7 +285,7 @@ mod tests {
     #[test]
     fn bad_values_are_refused_by_name() {
         for (name, value) in [
-            (api_socket::LABEL, "full"),
+            (labels::API, "full"),
             (PRIVILEGED, "yes"),
             (DEVICES, "dev/a"),
             (DEVICES, "/dev/a:x"),
@@ -377,9 +307,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_value_is_read_or_refused(name in 0..OPTIONS.len(), value in "[/a-z0-9:,=* é-]{0,12}") {
-            if let Err(error) = options(&[(OPTIONS[name], &value)]) {
-                prop_assert!(error.message.contains(OPTIONS[name]));
+        fn any_value_is_read_or_refused(row in 0..labels::ALL.len(), value in "[/a-z0-9:,=* é-]{0,12}") {
+            let name = labels::ALL[row].name;
+            if let Err(error) = options(&[(name, &value)]) {
+                prop_assert!(error.message.contains(name));
             }
         }
     }

@@ -4,24 +4,15 @@
 //! Invariant: such a restart keeps the task's id, and so its addresses and names. The leader learns of it
 //! from the task's next status.
 
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::labels::{Labels, OFFLINE, OFFLINE_SECRETS, check_value};
 use crate::spec::{RestartCondition, RestartPolicy, ServiceSpec};
 use crate::task::{TaskState, TaskStatus};
 use crate::time::{MILLISECOND, Nanos, Time};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// Beginning of the note in the status of a task that its node has started again.
 pub const RESTARTED: &str = "restarted offline";
-/// Label of a service, or of the swarm for all services without one.
-pub const OFFLINE: &str = "wsw.offline";
-/// Label of a service that lets its nodes store its secrets.
-pub const OFFLINE_SECRETS: &str = "wsw.offline.secrets";
-/// Values of each label, the default first.
-const CHOICES: [(&str, [&str; 2]); 2] = [
-    (OFFLINE, ["replace", "keep"]),
-    (OFFLINE_SECRETS, ["memory", "disk"]),
-];
 
 /// Error of a task that was running when its machine stopped.
 pub const LOST: &str = "task: lost when the node was restarted";
@@ -29,8 +20,6 @@ pub const LOST: &str = "task: lost when the node was restarted";
 const MIN_DELAY: Nanos = 250 * MILLISECOND;
 /// Attempts whose times are kept. A policy that allows more within its window is not enforced.
 const MAX_ATTEMPTS: usize = 1_000;
-
-type Labels = BTreeMap<String, String>;
 
 /// What happens to a service's tasks on a node that no manager hears from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,17 +57,10 @@ impl Offline {
 
 /// Checks the values of both labels.
 pub fn check(labels: &Labels) -> Result<()> {
-    for (name, choices @ [first, second]) in CHOICES {
-        if let Some(value) = labels
-            .get(name)
-            .filter(|value| !choices.contains(&value.as_str()))
-        {
-            return Err(Error::invalid(format!(
-                "label {name}: {value:?} is not valid; use {first} or {second}"
-            )));
-        }
-    }
-    Ok(())
+    let mut given = [OFFLINE, OFFLINE_SECRETS]
+        .into_iter()
+        .filter_map(|name| labels.get_key_value(name));
+    given.try_for_each(|(name, value)| check_value(name, value))
 }
 
 /// The restarts of one task by its node.

@@ -4,49 +4,30 @@
 //! Invariant: earlier versions stored any value, so reading never fails. A port whose label cannot be
 //! read is published on no address.
 
-use crate::automation::REBALANCE;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::feature::Feature;
+use crate::labels::{self, COMPOSE, Group, Labels, PLACEMENT, PUBLISH, REBALANCE, STOPPED, VIP};
 use crate::shim::Ranges;
 use crate::spec::{EndpointMode, PortConfig, PublishMode, ServiceSpec, TaskSpec};
 use crate::subnet::Subnet;
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-/// Beginning of `wsw.publish.PORT`: the addresses on which the nodes accept for a published port.
-pub const PUBLISH: &str = "wsw.publish.";
-/// `binpack` or `spread`.
-pub const PLACEMENT: &str = "wsw.placement";
-/// `true` for a service that keeps its spec, but has no tasks.
-pub const STOPPED: &str = "wsw.stopped";
-/// Virtual IPs that the service asks for, at most one in each of its networks.
-pub const VIP: &str = "wsw.vip";
-/// `true` for a service that behaves as under Compose: its names lead to a task from within that task, its
-/// tasks are reached while none is healthy yet, and one that completes does not fail an update.
-pub const COMPOSE: &str = "wsw.compose";
-/// Label of a new network: the prefix length of a subnet that is larger than the pool's default.
-pub const NETWORK_PREFIX: &str = "wsw.network.prefix-length";
-
-type Labels = BTreeMap<String, String>;
-
-pub fn is_known(name: &str) -> bool {
-    [COMPOSE, PLACEMENT, STOPPED, VIP].contains(&name) || name.starts_with(PUBLISH)
-}
-
 impl ServiceSpec {
-    /// True if only managers with [`Feature::ServiceOptions`](crate::feature::Feature) can carry it out.
-    pub fn has_service_options(&self) -> bool {
-        let mut labels = self.annotations.labels.keys();
-        labels.any(|name| is_known(name)) || self.task.has_service_options()
+    /// Returns the newest feature that its own labels need of managers.
+    pub fn feature(&self) -> Option<Feature> {
+        labels::feature(&self.annotations.labels, &[Group::Service])
     }
 }
 
 impl TaskSpec {
-    /// True if only nodes with [`Feature::ServiceOptions`](crate::feature::Feature) can run the tasks.
-    pub fn has_service_options(&self) -> bool {
-        let mut labels = self.container.labels.keys();
+    /// Returns the newest feature that its options need of managers and of the tasks' nodes.
+    pub fn feature(&self) -> Option<Feature> {
         let driver = self.log_driver.as_ref();
-        labels.any(|name| crate::host_labels::is_known(name))
-            || driver.is_some_and(|driver| crate::log::REMOTE_DRIVERS.contains(&&*driver.name))
+        let is_remote =
+            driver.is_some_and(|driver| crate::log::REMOTE_DRIVERS.contains(&&*driver.name));
+        self.container
+            .feature()
+            .or(is_remote.then_some(Feature::ServiceOptions))
     }
 }
 
@@ -55,11 +36,11 @@ pub fn is_binpack(labels: &Labels) -> bool {
 }
 
 pub fn is_compose(labels: &Labels) -> bool {
-    labels.get(COMPOSE).is_some_and(|it| it == "true")
+    labels::is_on(labels, COMPOSE)
 }
 
 pub fn is_stopped(labels: &Labels) -> bool {
-    labels.get(STOPPED).is_some_and(|it| it == "true")
+    labels::is_on(labels, STOPPED)
 }
 
 pub fn vips(labels: &Labels) -> impl Iterator<Item = Ipv4Addr> {
@@ -84,38 +65,30 @@ pub fn addresses(spec: &ServiceSpec, port: &PortConfig) -> Option<Vec<Subnet>> {
 
 /// Checks the labels against the rest of the spec.
 pub fn check(spec: &ServiceSpec) -> Result<()> {
-    for (name, value) in &spec.annotations.labels {
-        let want = |what: &str| format!("{value:?} is not valid; use {what}");
+    let own = &spec.annotations.labels;
+    labels::check(own, Group::Service)?;
+    for (name, value) in own {
         let fault = match name.as_str() {
-            PLACEMENT if !matches!(value.as_str(), "binpack" | "spread") => {
-                want("binpack or spread")
-            }
             PLACEMENT if spec.mode.is_global() => "a global service runs on every node".into(),
-            PLACEMENT if value == "binpack" && spec.annotations.labels.contains_key(REBALANCE) => {
+            PLACEMENT if is_binpack(own) && own.contains_key(REBALANCE) => {
                 format!("the label {REBALANCE} would spread the tasks again")
             }
-            COMPOSE | STOPPED if !matches!(value.as_str(), "true" | "false") => {
-                want("true or false")
-            }
             STOPPED if spec.mode.is_job() => "a job cannot be stopped; remove it".into(),
-            VIP if vips(&spec.annotations.labels).count() != value.split(',').count() => {
-                want("IPv4 addresses such as 10.0.5.7")
+            VIP if vips(own).count() != value.split(',').count() => {
+                return Err(labels::invalid(name, value));
             }
             VIP if spec.endpoint.mode != EndpointMode::Vip => {
                 "a service with the endpoint mode dnsrr has no virtual IP".into()
             }
-            _ => match name.strip_prefix(PUBLISH) {
-                Some(_) if Ranges::parse(value).is_none_or(|it| it.is_empty()) => {
-                    want("addresses or networks, such as 127.0.0.1 or 10.0.0.0/8")
-                }
-                Some(number) => match check_port(spec, number) {
-                    Ok(()) => continue,
-                    Err(why) => why,
-                },
-                None => continue,
+            _ => match name
+                .strip_prefix(PUBLISH)
+                .map(|number| check_port(spec, number))
+            {
+                Some(Err(why)) => why,
+                _ => continue,
             },
         };
-        return Err(Error::invalid(format!("label {name}: {fault}")));
+        return Err(labels::refused(name, fault));
     }
     Ok(())
 }

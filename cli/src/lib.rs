@@ -22,9 +22,12 @@ mod download;
 mod errors;
 mod example;
 mod format;
+#[cfg(test)]
+mod generated_pages;
 mod image;
 mod json;
 mod kv;
+mod label_help;
 mod log_stream;
 mod login;
 pub mod manual;
@@ -57,6 +60,7 @@ mod topics;
 mod up;
 mod upload;
 mod volume;
+mod wrap;
 
 use std::process::ExitCode;
 

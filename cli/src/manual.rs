@@ -27,7 +27,7 @@ pub fn page() -> String {
             ".SH {}\n{}:\n{}",
             name.to_uppercase().replace('-', " "),
             filled(about),
-            preformatted(text)
+            preformatted(&text)
         );
     }
     page += ".SH SEE ALSO\n.BR docker (1)\n";
@@ -75,25 +75,24 @@ fn flag(flag: &Flag) -> String {
     )
 }
 
-/// The flags of `wsw daemon` on systems where it runs.
-#[cfg(unix)]
 fn daemon_section() -> String {
-    let command = <wsw_settings::Args as clap::Args>::augment_args(clap::Command::new("daemon"));
-    let flags: String = command
-        .get_arguments()
-        .filter(|argument| !argument.is_hide_set())
-        .map(daemon_flag)
+    let flags = daemon_flags().into_iter();
+    let flags: String = flags
+        .map(|(name, value, help)| tagged(&name, &value, &help))
         .collect();
     format!(".SH DAEMON OPTIONS\n{flags}")
 }
 
-#[cfg(not(unix))]
-fn daemon_section() -> String {
-    String::new()
+/// Returns the flags of `wsw daemon`: name, value and help.
+pub(crate) fn daemon_flags() -> Vec<(String, String, String)> {
+    let command = <wsw_settings::Args as clap::Args>::augment_args(clap::Command::new("daemon"));
+    let shown = command
+        .get_arguments()
+        .filter(|argument| !argument.is_hide_set());
+    shown.map(daemon_flag).collect()
 }
 
-#[cfg(unix)]
-fn daemon_flag(argument: &clap::Arg) -> String {
+fn daemon_flag(argument: &clap::Arg) -> (String, String, String) {
     let long = argument.get_long().unwrap_or_default();
     let name = match argument.get_short() {
         Some(short) => format!("-{short}, --{long}"),
@@ -106,7 +105,7 @@ fn daemon_flag(argument: &clap::Arg) -> String {
         .map(ToString::to_string)
         .unwrap_or_default();
     let help = argument.get_help().map(ToString::to_string);
-    tagged(&name, &value, &help.unwrap_or_default())
+    (name, value, help.unwrap_or_default())
 }
 
 /// Paragraph with a hanging tag: the flag in bold, its value in italics.

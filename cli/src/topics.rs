@@ -1,46 +1,62 @@
 //! `wsw help TOPIC`: pages that belong to no command: labels, files, the environment, exit codes,
 //! formats.
 //!
-//! Owns: the list of topics. Their texts are part of the manual: the code blocks that begin with
-//! "```text wsw help TOPIC".
+//! Owns: the list of topics. Their texts come from the table of labels, or are the code blocks of the
+//! manual that begin with "```text wsw help TOPIC".
 
-/// Name, summary, page of the manual.
-type Topic = (&'static str, &'static str, &'static str);
+use crate::label_help;
+use wsw_api::labels::Group;
 
-const AUTOMATION: &str = include_str!("../../docs/guides/scaling.md");
-const BACKUP: &str = include_str!("../../docs/operate/backup.md");
-const COMMAND_LINE: &str = include_str!("../../docs/reference/client.md");
-const DAEMON: &str = include_str!("../../docs/operate/daemon.md");
-const WASM: &str = include_str!("../../docs/wasm/permissions.md");
+/// Name, summary, and the source of the text.
+type Topic = (&'static str, &'static str, Source);
+
+pub enum Source {
+    /// One group of labels, or all.
+    Labels(Option<Group>),
+    Page(&'static str),
+}
+
+const CLIENT: Source = Source::Page(include_str!("../../docs/reference/client.md"));
 
 pub const TOPICS: &[Topic] = &[
-    ("labels", "Container labels that wsw reads", WASM),
+    ("labels", "Labels that wsw reads", Source::Labels(None)),
     (
         "automation",
         "Service labels: scaling, schedules, order of start",
-        AUTOMATION,
+        Source::Labels(Some(Group::Automation)),
     ),
-    ("files", "Where a node keeps what", DAEMON),
-    ("backup", "How to back up and restore a manager", BACKUP),
+    (
+        "files",
+        "Where a node keeps what",
+        Source::Page(include_str!("../../docs/operate/daemon.md")),
+    ),
+    (
+        "backup",
+        "How to back up and restore a manager",
+        Source::Page(include_str!("../../docs/operate/backup.md")),
+    ),
     (
         "environment",
         "Variables that client, daemon and guests know",
-        COMMAND_LINE,
+        CLIENT,
     ),
-    ("exit-codes", "What wsw and tasks end with", COMMAND_LINE),
+    ("exit-codes", "What wsw and tasks end with", CLIENT),
     (
         "formats",
         "Templates for --format, conditions for --filter",
-        COMMAND_LINE,
+        CLIENT,
     ),
 ];
 
 /// Returns the text of a topic.
-pub fn find(name: &str) -> Option<&'static str> {
-    let (.., page) = TOPICS.iter().find(|(topic, ..)| *topic == name)?;
+pub fn find(name: &str) -> Option<String> {
+    let page = match TOPICS.iter().find(|(topic, ..)| *topic == name)?.2 {
+        Source::Labels(group) => return Some(label_help::text(group)),
+        Source::Page(page) => page,
+    };
     let (_, block) = page.split_once(&format!("```text wsw help {name}"))?;
     let (_, text) = block.split_once('\n')?;
-    text.split_once("```").map(|(text, _)| text)
+    text.split_once("```").map(|(text, _)| text.to_owned())
 }
 
 /// Lists the topics for the root's help.
@@ -54,45 +70,7 @@ pub fn list() -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
-    use wsw_api::{automation, labels};
-
-    /// Labels that a topic describes.
-    fn described(topic: &str) -> Vec<&'static str> {
-        let lines = find(topic).unwrap().lines();
-        lines
-            .filter(|line| line.starts_with("  wsw."))
-            .filter_map(|line| line.split_whitespace().next())
-            .collect()
-    }
-
-    #[test]
-    fn automation_page_is_complete() {
-        let all = BTreeSet::from(automation::LABELS);
-        assert_eq!(BTreeSet::from_iter(described("automation")), all);
-    }
-
-    #[test]
-    fn labels_page_is_complete() {
-        let named = [
-            labels::ALLOW_OUTBOUND,
-            labels::LOOPBACK,
-            labels::MAX_INSTANCES,
-            labels::QUEUE,
-            labels::REQUEST_TIMEOUT,
-            labels::REUSE,
-            labels::KEYVALUE,
-            labels::SQLITE,
-            labels::BLOBSTORE,
-            labels::TRUSTED_PROXIES,
-            labels::GROUP,
-            labels::RUNTIME,
-            labels::PROXY_PROTOCOL,
-        ];
-        assert_eq!(described("labels"), named);
-    }
 
     #[test]
     fn pages_fit_a_terminal() {

@@ -9,13 +9,13 @@ pub mod template;
 
 pub use address::Address;
 
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::labels::{self, ALERT, Labels};
 use crate::problem::{Object, Subject};
 use crate::time::{DAY, Nanos, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub const LABEL: &str = crate::labels::ALERT;
 /// Alerts of a swarm. Further ones are counted.
 pub const MAX_ALERTS: usize = 1_000;
 pub const MAX_MUTES: usize = 1_000;
@@ -56,18 +56,10 @@ impl Alert {
     }
 }
 
-/// Reads [`LABEL`]: none without it, and `Some(None)` for `off`.
-pub fn delay(labels: &BTreeMap<String, String>) -> Result<Option<Option<Nanos>>> {
-    let read = |value: &String| match value.as_str() {
-        "off" => Ok(None),
-        "0" | "0s" => Ok(Some(0)),
-        _ => crate::labels::duration(LABEL, value)
-            .map(Some)
-            .map_err(|_| {
-                Error::invalid(format!(
-                    "label {LABEL}: {value:?} is not valid; use off, or a delay such as 10m"
-                ))
-            }),
-    };
-    labels.get(LABEL).map(read).transpose()
+/// Reads [`ALERT`]: none without it, and `Some(None)` for `off`.
+pub fn delay(labels: &Labels) -> Result<Option<Option<Nanos>>> {
+    labels::read(labels, ALERT, |value| match value {
+        "off" => Some(None),
+        _ => crate::values::duration(value).map(Some),
+    })
 }

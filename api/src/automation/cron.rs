@@ -2,8 +2,8 @@
 //!
 //! Owns: the syntax, that of crontab(5). Never: knows time zones (module `schedule`).
 
-use super::CRON;
 use crate::error::{Error, Result};
+use crate::labels::CRON;
 use jiff::civil::{Date, DateTime};
 
 /// Years in which an expression must match at least once. February 29th falls on a certain day of

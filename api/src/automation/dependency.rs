@@ -1,7 +1,7 @@
 //! Dependencies between services: the label `wsw.after`.
 
-use super::AFTER;
 use crate::error::{Error, Result};
+use crate::labels::AFTER;
 use std::collections::BTreeMap;
 use std::fmt;
 

@@ -1,24 +1,22 @@
 //! Conversion of a service's labels to its `Automation`.
 
-use super::{
-    AFTER, Automation, CRON, CRON_OVERLAP, CRON_ZONE, REBALANCE, SCALE_MAX, SCALE_MIN,
-    SCALE_TARGET, ScaleRule, Schedule, Target, dependency,
-};
+use super::{Automation, ScaleRule, Schedule, Target, dependency};
 use crate::error::{Error, Result};
-use crate::spec::MAX_REPLICAS;
-use std::collections::BTreeMap;
+use crate::labels::{
+    self, AFTER, CRON, CRON_OVERLAP, CRON_ZONE, Group, Labels, REBALANCE, SCALE_MAX, SCALE_MIN,
+    SCALE_TARGET,
+};
 
 /// Maximum load per replica, in requests or requests per second.
 const MAX_TARGET: u32 = 1_000_000;
 /// Maximum percentage of CPU: one hundred CPUs, since a task without a limit is measured by one CPU.
 const MAX_PERCENT: u32 = 10_000;
 
-type Labels = BTreeMap<String, String>;
-
 impl Automation {
     /// Parses the labels of a service; an error names the label. The planner treats a stored
     /// service with an error as one without automation: earlier versions accepted any value.
     pub fn parse(labels: &Labels) -> Result<Self> {
+        labels::check(labels, Group::Automation)?;
         Ok(Self {
             scale: scale(labels)?,
             schedule: schedule(labels)?,
@@ -26,113 +24,71 @@ impl Automation {
                 Some(value) => dependency::parse(value)?,
                 None => Vec::new(),
             },
-            rebalance: switch(labels, REBALANCE)?,
+            rebalance: labels::is_on(labels, REBALANCE),
         })
     }
 }
 
 fn scale(labels: &Labels) -> Result<Option<ScaleRule>> {
-    let min = count(labels, SCALE_MIN, 0)?;
-    let max = count(labels, SCALE_MAX, 1)?;
-    let Some(target) = labels.get(SCALE_TARGET) else {
-        let Some(name) = [SCALE_MIN, SCALE_MAX]
-            .into_iter()
-            .find(|name| labels.contains_key(*name))
-        else {
-            return Ok(None);
-        };
-        return Err(needs(name, SCALE_TARGET, "inflight=20"));
+    let Some(target) = labels::read(labels, SCALE_TARGET, target)? else {
+        return without(labels, SCALE_TARGET, "inflight=20", [SCALE_MIN, SCALE_MAX]);
     };
-    let target = self::target(target)?;
-    let Some(max) = max else {
-        return Err(needs(SCALE_TARGET, SCALE_MAX, "10"));
-    };
-    let min = min.unwrap_or(1);
-    if min > max {
-        return Err(Error::invalid(format!(
-            "label {SCALE_MIN}: {min} is more than {SCALE_MAX}, which is {max}"
-        )));
-    }
-    Ok(Some(ScaleRule { min, max, target }))
-}
-
-/// Number of replicas from `low` on.
-fn count(labels: &Labels, name: &str, low: u32) -> Result<Option<u32>> {
-    let Some(value) = labels.get(name) else {
-        return Ok(None);
-    };
-    let number = (value.parse::<u32>().ok())
-        .filter(|number| *number >= low && u64::from(*number) <= MAX_REPLICAS);
-    match number {
-        Some(number) => Ok(Some(number)),
-        None => Err(bad(
-            name,
-            value,
-            &format!("a number from {low} to {MAX_REPLICAS}"),
+    let min = labels::number(labels, SCALE_MIN).unwrap_or(1);
+    match labels::number(labels, SCALE_MAX) {
+        None => Err(needs(SCALE_TARGET, SCALE_MAX, "10")),
+        Some(max) if min <= max => Ok(Some(ScaleRule { min, max, target })),
+        Some(max) => Err(labels::refused(
+            SCALE_MIN,
+            format!("{min} is more than {SCALE_MAX}, which is {max}"),
         )),
     }
 }
 
-fn target(value: &str) -> Result<Target> {
+fn target(value: &str) -> Option<Target> {
     let number = |text: &str, high: u32| {
         (text.parse::<u32>().ok()).filter(|number| (1..=high).contains(number))
     };
-    let parsed = match value.split_once('=') {
+    match value.split_once('=') {
         Some(("inflight", text)) => number(text, MAX_TARGET).map(Target::InFlight),
         Some(("rate", text)) => number(text, MAX_TARGET).map(Target::Rate),
         Some(("cpu", text)) => (text.strip_suffix('%'))
             .and_then(|text| number(text, MAX_PERCENT))
             .map(Target::Cpu),
         _ => None,
-    };
-    parsed.ok_or_else(|| {
-        bad(
-            SCALE_TARGET,
-            value,
-            "the load per replica: inflight=20 (requests at a time), rate=100 (requests per second) or cpu=70%",
-        )
-    })
-}
-
-fn schedule(labels: &Labels) -> Result<Option<Schedule>> {
-    let overlap = switch(labels, CRON_OVERLAP)?;
-    let zone = labels.get(CRON_ZONE);
-    let Some(cron) = labels.get(CRON) else {
-        let Some(name) = [CRON_ZONE, CRON_OVERLAP]
-            .into_iter()
-            .find(|name| labels.contains_key(*name))
-        else {
-            return Ok(None);
-        };
-        return Err(needs(name, CRON, "0 3 * * *"));
-    };
-    let mut schedule = Schedule::parse(cron, zone.map(String::as_str))?;
-    schedule.overlap = overlap;
-    Ok(Some(schedule))
-}
-
-fn switch(labels: &Labels, name: &str) -> Result<bool> {
-    match labels.get(name).map(String::as_str) {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(value) => Err(bad(name, value, "true or false")),
     }
 }
 
-fn bad(name: &str, value: &str, want: &str) -> Error {
-    Error::invalid(format!("label {name}: {value:?} is not valid; use {want}"))
+fn schedule(labels: &Labels) -> Result<Option<Schedule>> {
+    let Some(cron) = labels.get(CRON) else {
+        return without(labels, CRON, "0 3 * * *", [CRON_ZONE, CRON_OVERLAP]);
+    };
+    let mut schedule = Schedule::parse(cron, labels.get(CRON_ZONE).map(String::as_str))?;
+    schedule.overlap = labels::is_on(labels, CRON_OVERLAP);
+    Ok(Some(schedule))
+}
+
+/// Refuses the labels that depend on a missing one.
+fn without<T>(
+    labels: &Labels,
+    missing: &str,
+    example: &str,
+    others: [&str; 2],
+) -> Result<Option<T>> {
+    let given = others.into_iter().find(|name| labels.contains_key(*name));
+    given.map_or(Ok(None), |name| Err(needs(name, missing, example)))
 }
 
 fn needs(name: &str, other: &str, example: &str) -> Error {
-    Error::invalid(format!(
-        "label {name}: needs the label {other}, too, such as {other}={example}"
-    ))
+    labels::refused(
+        name,
+        format!("needs the label {other}, too, such as {other}={example}"),
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::automation::{Condition, LABELS};
+    use crate::automation::Condition;
 
     fn parse(labels: &[(&str, &str)]) -> Result<Automation> {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
@@ -205,7 +161,6 @@ mod tests {
                 error.contains(name) && error.contains(wanted),
                 "{name}={value}: {error}"
             );
-            assert!(LABELS.contains(&name));
         }
     }
 

@@ -4,9 +4,9 @@
 //! in the skipped time follows right after the change, one in the repeated time occurs the first
 //! time. Schedules that run in each hour go on with the time that really passes.
 
-use super::CRON_ZONE;
 use super::cron::Cron;
 use crate::error::{Error, Result};
+use crate::labels::CRON_ZONE;
 use crate::time::Time;
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};

@@ -10,20 +10,14 @@ use super::route::{
 use super::{host, htpasswd, log_id, path};
 use crate::error::{Error, Result};
 use crate::id::ServiceId;
+use crate::labels::{self, HTTP_PREFIX as PREFIX, Labels};
 use crate::payload::Payload;
 use crate::shim::Ranges;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::values;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-pub const PREFIX: &str = "wsw.http.";
-const SETTINGS: [&str; 11] = [
-    "route", "port", "protocol", "tls", "weight", "sticky", "strip", "allow", "auth", "redirect",
-    "compress",
-];
 const SECRET: &str = "secret:";
-const MAX_WEIGHT: u32 = 1_000_000;
-
-type Labels = BTreeMap<String, String>;
 
 /// A service, as far as its routes depend on more than its labels.
 #[derive(Clone, Copy)]
@@ -76,10 +70,16 @@ pub fn secrets(labels: &Labels) -> impl Iterator<Item = &str> {
 /// Parses the labels. A route whose secret is missing or wrong is disabled.
 pub fn routes(owner: Owner<'_>) -> Result<Vec<Route>> {
     let mut names = BTreeSet::new();
-    for (name, setting, _) in own(owner.labels) {
+    for (name, setting, value) in own(owner.labels) {
         let group = Group { owner, name };
-        if !SETTINGS.contains(&setting) {
-            let why = format!("unknown setting; use one of {}", SETTINGS.join(", "));
+        if labels::find(&group.label(setting)).is_none() {
+            let known = labels::ALL
+                .iter()
+                .filter_map(|label| label.name.strip_prefix(PREFIX));
+            let why = format!(
+                "unknown setting; use one of {}",
+                Vec::from_iter(known).join(", ")
+            );
             return Err(group.error(setting, &why));
         }
         let stands_alone = name.is_none() && ["port", "tls"].contains(&setting);
@@ -87,11 +87,11 @@ pub fn routes(owner: Owner<'_>) -> Result<Vec<Route>> {
             let why = format!("the label {} is missing", group.label("route"));
             return Err(group.error(setting, &why));
         }
+        labels::check_value(&group.label(setting), value)?;
         names.insert(name);
     }
     let (mut routes, mut seen) = (Vec::new(), BTreeSet::new());
     for group in names.into_iter().map(|name| Group { owner, name }) {
-        group.port()?;
         group.tls()?;
         for text in group.get("route").into_iter().flat_map(|it| it.split(',')) {
             let route = group.route(text.trim())?;
@@ -132,39 +132,28 @@ impl Group<'_> {
     }
 
     fn error(&self, setting: &str, why: &str) -> Error {
-        Error::invalid(format!("label {}: {why}", self.label(setting)))
+        labels::refused(&self.label(setting), why)
     }
 
-    fn parse<T>(
-        &self,
-        setting: &str,
-        wanted: &str,
-        read: impl FnOnce(&str) -> Option<T>,
-    ) -> Result<Option<T>> {
-        let Some(text) = self.get(setting) else {
-            return Ok(None);
+    fn parse<T>(&self, setting: &str, read: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>> {
+        labels::read(self.owner.labels, &self.label(setting), |text| {
+            read(text.trim())
+        })
+    }
+
+    fn is_on(&self, setting: &str) -> bool {
+        self.get(setting).and_then(values::boolean) == Some(true)
+    }
+
+    fn port(&self) -> u16 {
+        let unnamed = Self {
+            name: None,
+            ..*self
         };
-        let wrong = || self.error(setting, &format!("{text:?} is not valid; use {wanted}"));
-        read(text).map(Some).ok_or_else(wrong)
-    }
-
-    /// Reads a setting with two values, of which `off` is the default.
-    fn is_on(&self, setting: &str, on: &str, off: &str) -> Result<bool> {
-        let read = |text: &str| [on, off].contains(&text).then_some(text == on);
-        Ok(self.parse(setting, &format!("{on} or {off}"), read)? == Some(true))
-    }
-
-    fn port(&self) -> Result<u16> {
-        let read = |text: &str| text.parse().ok().filter(|port| *port > 0);
-        match self.parse("port", "a number from 1 to 65535", read)? {
-            Some(port) => Ok(port),
-            None if self.name.is_some() => Self {
-                name: None,
-                ..*self
-            }
-            .port(),
-            None => Ok(self.owner.port),
-        }
+        let given = self.get("port").or(unnamed.get("port"));
+        given
+            .and_then(|port| port.parse().ok())
+            .unwrap_or(self.owner.port)
     }
 
     fn tls(&self) -> Result<Option<Tls>> {
@@ -178,7 +167,7 @@ impl Group<'_> {
                 Some(Some(Tls::Secret(full.to_owned())))
             }
         };
-        let given = self.parse("tls", "auto, internal, secret:NAME or off", read)?;
+        let given = self.parse("tls", read)?;
         Ok(given.unwrap_or(Some(Tls::Auto)))
     }
 
@@ -202,12 +191,11 @@ impl Group<'_> {
             tls => tls.filter(|_| !host::is_address(&host)),
         };
         let name = format!("{host}{path}");
-        let read = |text: &str| text.parse().ok().filter(|it| *it <= MAX_WEIGHT);
-        let weight = self.parse("weight", &format!("a number from 0 to {MAX_WEIGHT}"), read)?;
+        let weight = self.parse("weight", |text| text.parse().ok())?;
         let mut route = Route {
             schemes: tls.as_ref().map_or(Schemes::Both, |_| Schemes::Https),
             middlewares: self.middlewares(&path)?,
-            target: Ok(self.target(&name, tls.is_some())?),
+            target: Ok(self.target(&name, tls.is_some())),
             weight: weight.unwrap_or(DEFAULT_WEIGHT),
             rule: Rule::Prefix { host, path },
             name,
@@ -219,7 +207,7 @@ impl Group<'_> {
         Ok(route)
     }
 
-    fn target(&self, route: &str, is_secure: bool) -> Result<Target> {
+    fn target(&self, route: &str, is_secure: bool) -> Target {
         let cookie = || Cookie {
             // Routes of one host need different names.
             name: format!("wsw_{:.8}", log_id(route).to_string()),
@@ -228,17 +216,16 @@ impl Group<'_> {
                 if is_secure { "; Secure" } else { "" }
             ),
         };
-        Ok(Target {
+        Target {
             service: self.owner.service,
-            port: self.port()?,
-            is_h2c: self.is_on("protocol", "h2c", "http1")?,
-            sticky: self.is_on("sticky", "cookie", "off")?.then(cookie),
-        })
+            port: self.port(),
+            is_h2c: self.get("protocol") == Some("h2c"),
+            sticky: (self.get("sticky") == Some("cookie")).then(cookie),
+        }
     }
 
     fn middlewares(&self, path: &str) -> Result<Vec<Arc<Middleware>>> {
-        let ranges = |text: &str| Ranges::parse(text).filter(|ranges| !ranges.is_empty());
-        let allow = self.parse("allow", "networks such as 10.0.0.0/8,192.0.2.7", ranges)?;
+        let allow = self.parse("allow", Ranges::parse)?;
         let users = self.get("auth").and_then(self.owner.secret);
         let auth = users.map(|secret| BasicAuth {
             realm: "restricted".into(),
@@ -252,15 +239,15 @@ impl Group<'_> {
             let is_url = !rest.is_empty() && !rest.starts_with('/') && rest.bytes().all(is_allowed);
             is_url.then(|| text.trim_end_matches('/').to_owned())
         };
-        let redirect = self.parse("redirect", "a URL such as https://example.com", url)?;
+        let redirect = self.parse("redirect", url)?;
         let prefix = path.to_owned();
-        let strips = self.is_on("strip", "true", "false")? && !path.is_empty();
+        let strips = self.is_on("strip") && !path.is_empty();
         let all = [
             allow.map(|ranges| Middleware::Allow(ranges.into())),
             auth.map(Middleware::BasicAuth),
             redirect.map(|url| Middleware::Redirect { prefix, url }),
             strips.then(|| Middleware::StripPrefix(vec![path.to_owned()])),
-            (self.is_on("compress", "true", "false")?).then_some(Middleware::Compress),
+            self.is_on("compress").then_some(Middleware::Compress),
         ];
         Ok(all.into_iter().flatten().map(Arc::new).collect())
     }

@@ -29,12 +29,12 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 pub const CLIENT: SocketAddr = SocketAddr::new(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0);
 /// Port of a route without that label, unless its service publishes exactly one.
 pub const DEFAULT_PORT: u16 = 80;
-/// Node label whose value `false` keeps the gateway, and all keys of certificates, off a node.
-pub const NODE_LABEL: &str = "wsw.gateway";
 
-/// Reads [`NODE_LABEL`]; none for a value that is neither true nor false.
+/// Reads the label of a node; none for a value that is neither true nor false.
 pub fn is_wanted(labels: &BTreeMap<String, String>) -> Option<bool> {
-    let value = labels.get(NODE_LABEL).map(|it| it.to_ascii_lowercase());
+    let value = labels
+        .get(crate::labels::GATEWAY)
+        .map(|it| it.to_ascii_lowercase());
     match value.as_deref() {
         None | Some("true" | "yes" | "on" | "1") => Some(true),
         Some("false" | "no" | "off" | "0") => Some(false),

@@ -1,61 +1,23 @@
 //! The labels `wsw.volume.*`, which a mount, its service or the swarm can have.
 //!
-//! Owns: their names and values. The most specific place counts.
+//! Owns: their meaning. The most specific place counts.
 //! Invariant: a stored value that is not valid counts as unset, because earlier versions accepted any.
 
 use crate::automation::Schedule;
 use crate::error::{Error, Result};
+use crate::labels::{
+    self, BACKUP, BACKUP_BEFORE, BACKUP_CHECK, BACKUP_KEEP, BACKUP_PAUSE, BACKUP_SECRET, BACKUP_TO,
+    BACKUP_ZONE, Labels, MOVE, SCOPE, VOLUME_PREFIX,
+};
 use crate::time::{Nanos, SECOND};
-use std::collections::BTreeMap;
+use crate::values::duration;
 
-/// Prefix of all these labels. A change of them replaces no task.
-pub const PREFIX: &str = crate::labels::VOLUME_PREFIX;
-/// `cluster` for a volume with one home; `node` for one of its own on each node. Without the label a
-/// volume has one home unless several replicas name it.
-pub const SCOPE: &str = "wsw.volume.scope";
-/// `manual` (the default); `drain` moves the volume when its home is drained.
-pub const MOVE: &str = "wsw.volume.move";
-
-/// Schedule of backups as a cron expression, or [`OFF`].
-pub const BACKUP: &str = "wsw.volume.backup";
-/// Time zone of the schedule; UTC by default.
-pub const BACKUP_ZONE: &str = "wsw.volume.backup.zone";
-/// Directory or URL below which each volume has a repository.
-pub const BACKUP_TO: &str = "wsw.volume.backup.to";
-/// Secret with the credentials of the repository.
-pub const BACKUP_SECRET: &str = "wsw.volume.backup.secret";
-/// Snapshots to keep, such as `7d,4w`; all by default.
-pub const BACKUP_KEEP: &str = "wsw.volume.backup.keep";
-/// Shell command that runs in a task before each backup.
-pub const BACKUP_BEFORE: &str = "wsw.volume.backup.before";
-/// Longest pause of the tasks.
-pub const BACKUP_PAUSE: &str = "wsw.volume.backup.pause";
-
-/// Label of the swarm: the schedule by which its repository is read back, or [`OFF`].
-pub const BACKUP_CHECK: &str = "wsw.backup.check";
 /// A volume with this schedule does not follow the swarm's. A swarm with it follows none at all.
 pub const OFF: &str = "off";
-
-const LABELS: [&str; 9] = [
-    SCOPE,
-    MOVE,
-    BACKUP,
-    BACKUP_ZONE,
-    BACKUP_TO,
-    BACKUP_SECRET,
-    BACKUP_KEEP,
-    BACKUP_BEFORE,
-    BACKUP_PAUSE,
-];
 
 const DEFAULT_PAUSE: Nanos = 2 * SECOND;
 /// Length of a value that is copied into a claim.
 const MAX_VALUE: usize = 4_096;
-
-/// Each label with its values, the default first.
-const CHOICES: [(&str, [&str; 2]); 2] = [(SCOPE, ["cluster", "node"]), (MOVE, ["manual", "drain"])];
-
-type Labels = BTreeMap<String, String>;
 
 /// Checks the labels of a service or mount, and returns warnings of unknown ones, which version 0.2.0 has
 /// accepted.
@@ -63,9 +25,9 @@ pub fn review(labels: &Labels) -> Result<Vec<String>> {
     let own = labels
         .clone()
         .into_iter()
-        .filter(|(name, _)| name.starts_with(PREFIX));
+        .filter(|(name, _)| name.starts_with(VOLUME_PREFIX));
     let (known, unknown): (Labels, Labels) =
-        own.partition(|(name, _)| LABELS.contains(&name.as_str()));
+        own.partition(|(name, _)| labels::find(name).is_some());
     check(&known)?;
     let warning =
         |name| format!("label {name} is unknown and has no effect; remove it or correct its name");
@@ -74,40 +36,26 @@ pub fn review(labels: &Labels) -> Result<Vec<String>> {
 
 /// Refuses unknown labels of the prefix, and values that are not valid.
 pub fn check(labels: &Labels) -> Result<()> {
-    for (name, value) in labels.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
-        let bad = |why: &str| Error::invalid(format!("label {name}: {why}"));
-        match (
-            name.as_str(),
-            CHOICES.iter().find(|(known, _)| known == name),
-        ) {
-            _ if value.len() > MAX_VALUE => {
-                return Err(bad(&format!("use at most {MAX_VALUE} bytes")));
-            }
-            (_, Some((_, values))) if values.contains(&value.as_str()) => {}
-            (_, Some((_, [default, other]))) => {
-                return Err(bad(&format!(
-                    "{value:?} is not valid; use {default} or {other}"
-                )));
-            }
-            (BACKUP, _) if value == OFF => {}
-            (BACKUP | BACKUP_ZONE, _) => {
-                let parsed = match name.as_str() {
-                    BACKUP => Schedule::parse(value, None),
-                    _ => Schedule::parse("@daily", Some(value)),
-                };
-                parsed.map_err(|error| bad(why(&error)))?;
-            }
-            (BACKUP_TO, _) => check_destination(value).map_err(bad)?,
-            (BACKUP_KEEP, _) if keep(value).is_none() => {
-                return Err(bad(&format!(
-                    "{value:?} is not valid; use numbers of snapshots such as 3,24h,7d,4w,12m,2y"
-                )));
-            }
-            (BACKUP_PAUSE, _) => drop(pause(value)?),
-            (name, _) if LABELS.contains(&name) => {}
+    for (name, value) in labels
+        .iter()
+        .filter(|(name, _)| name.starts_with(VOLUME_PREFIX))
+    {
+        let refused = |why: &str| labels::refused(name, why);
+        if value.len() > MAX_VALUE {
+            return Err(refused(&format!("use at most {MAX_VALUE} bytes")));
+        }
+        let schedule =
+            |cron, zone| Schedule::parse(cron, zone).map_err(|error| refused(why(&error)));
+        match name.as_str() {
+            BACKUP if value != OFF => drop(schedule(value, None)?),
+            BACKUP_ZONE => drop(schedule("@daily", Some(value))?),
+            BACKUP_TO => check_destination(value).map_err(refused)?,
+            BACKUP_KEEP if keep(value).is_none() => return Err(labels::invalid(name, value)),
+            BACKUP_PAUSE if duration(value).is_none() => return Err(labels::invalid(name, value)),
+            _ if labels::find(name).is_some() => labels::check_value(name, value)?,
             _ => {
-                return Err(bad(&format!(
-                    "unknown label of the reserved prefix {PREFIX:?}; remove it or correct its name"
+                return Err(refused(&format!(
+                    "unknown label of the reserved prefix {VOLUME_PREFIX:?}; remove it or correct its name"
                 )));
             }
         }
@@ -152,13 +100,6 @@ fn keep(list: &str) -> Option<Vec<String>> {
     list.split(',').map(option).collect()
 }
 
-fn pause(value: &str) -> Result<Nanos> {
-    match value {
-        "0" | "0s" => Ok(0),
-        _ => crate::labels::duration(BACKUP_PAUSE, value),
-    }
-}
-
 /// Settings for the backups of one volume.
 #[derive(Debug, Clone)]
 pub struct BackupSettings<'a> {
@@ -186,7 +127,9 @@ impl<'a> BackupSettings<'a> {
             secret: get(BACKUP_SECRET),
             keep: get(BACKUP_KEEP).and_then(keep).unwrap_or_default(),
             before: get(BACKUP_BEFORE).filter(|command| !command.is_empty()),
-            pause: (get(BACKUP_PAUSE).and_then(|value| pause(value).ok())).unwrap_or(DEFAULT_PAUSE),
+            pause: get(BACKUP_PAUSE)
+                .and_then(duration)
+                .unwrap_or(DEFAULT_PAUSE),
             is_off: get(BACKUP) == Some(OFF),
             is_shared: false,
         }

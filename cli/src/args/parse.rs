@@ -109,7 +109,7 @@ fn help_about(root: &'static Command, words: &[String]) -> Result<String, Error>
     if let [topic] = words
         && let Some(page) = topics::find(topic)
     {
-        return Ok(page.to_owned());
+        return Ok(page);
     }
     let mut command = root;
     let mut path = root.name.to_owned();

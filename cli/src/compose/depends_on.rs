@@ -5,7 +5,7 @@
 //! does. The short form, a list, has no effect in a stack.
 
 use serde_json::{Map, Value, json};
-use wsw_api::automation::AFTER;
+use wsw_api::labels::AFTER;
 
 use super::Context;
 

@@ -16,7 +16,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Method, Response};
 use hyper::body::Incoming;
 use serde_json::json;
-use wsw_api::{architecture::Architecture, host_labels::IMAGE_MOUNT, object::CONTAINERS_LABEL};
+use wsw_api::{architecture::Architecture, labels::IMAGE_MOUNT, object::CONTAINERS_LABEL};
 use wsw_archive::delta::Encoder;
 use wsw_engine_types::{image::Distribution, node::Node};
 

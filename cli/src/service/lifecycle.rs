@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
-use wsw_api::service_labels::STOPPED;
+use wsw_api::labels::STOPPED;
 use wsw_engine_types::{node::Node, service::Service, task::Task};
 
 use super::{

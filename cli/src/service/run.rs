@@ -6,10 +6,8 @@
 use std::time::Duration;
 
 use wsw_api::{
-    hooks::{POST_START, PRE_STOP},
-    host_labels::ONE_OFF,
-    labels::ALERT,
-    volume::{NAMED, settings::SCOPE},
+    labels::{ALERT, ONE_OFF, POST_START, PRE_STOP, SCOPE},
+    volume::NAMED,
 };
 use wsw_engine_types::{
     Created, Map,

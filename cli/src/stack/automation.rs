@@ -6,7 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wsw_api::automation::{AFTER, Automation};
+use wsw_api::automation::Automation;
+use wsw_api::labels::AFTER;
 use wsw_engine_types::service::ServiceSpec;
 
 /// Checks the specs of a stack's services.

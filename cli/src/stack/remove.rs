@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use wsw_api::host_labels::ONE_OFF;
+use wsw_api::labels::ONE_OFF;
 use wsw_engine_types::{network::Network, payload::Secret, service::Service, task::Task};
 
 use super::{check_name, list::owned_services, of_stack, of_stack_if_known};

@@ -263,10 +263,10 @@ pub fn change_spec(
         spec["Raft"]["SnapshotInterval"] = json!(interval);
     }
     if let Some(scope) = matches.text("volume-scope") {
-        spec["Labels"][wsw_api::volume::settings::SCOPE] = json!(scope);
+        spec["Labels"][wsw_api::labels::SCOPE] = json!(scope);
     }
     if let Some(offline) = matches.text("offline") {
-        spec["Labels"][wsw_api::offline::OFFLINE] = json!(offline);
+        spec["Labels"][wsw_api::labels::OFFLINE] = json!(offline);
     }
     if matches.changed("autolock") {
         spec["EncryptionConfig"]["AutoLockManagers"] = json!(matches.on("autolock"));

@@ -3,9 +3,8 @@
 use crate::{Session, args::Matches, errors::Error, output, volume};
 use serde_json::{Value, json};
 use std::time::Duration;
-use wsw_api::volume::settings::{
-    BACKUP, BACKUP_CHECK, BACKUP_KEEP, BACKUP_SECRET, BACKUP_TO, BACKUP_ZONE, OFF,
-};
+use wsw_api::labels::{BACKUP, BACKUP_CHECK, BACKUP_KEEP, BACKUP_SECRET, BACKUP_TO, BACKUP_ZONE};
+use wsw_api::volume::settings::OFF;
 use wsw_engine_types::volume::{ClusterVolume, SwarmBackups};
 
 const PATH: &str = "/wsw/swarm/backups";

@@ -8,10 +8,11 @@ use crate::volumes::Mounted;
 use std::collections::BTreeMap;
 use wsw_api::automation::STACK;
 use wsw_api::id::ServiceId;
+use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
 use wsw_api::spec::ServiceSpec;
-use wsw_api::volume::settings::{self, BACKUP_SECRET, BACKUP_TO, BackupSettings};
+use wsw_api::volume::settings::{self, BackupSettings};
 use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
 
 /// Label of a swarm that was restored as a copy: the place of the original's repositories.
@@ -44,7 +45,7 @@ pub(crate) fn has_labels(service: &Service) -> bool {
     let mounts = service.spec.task.container.mounts.iter();
     let places = mounts.filter_map(|mount| mount.labels());
     let mut names = places.chain([&service.spec.annotations.labels]).flatten();
-    names.any(|(name, _)| name.starts_with(settings::BACKUP))
+    names.any(|(name, _)| name.starts_with(BACKUP))
 }
 
 /// Finds all configured volumes. Of several services that have settings for one, the oldest counts.

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::id::NodeId;
+use wsw_api::labels::SCOPE;
 use wsw_api::spec::{Mount, MountKind, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::volume::NAMED;
 use wsw_api::volume::data::{self, Data, Use};
-use wsw_api::volume::settings::{self, SCOPE};
+use wsw_api::volume::settings;
 
 /// Beginning of the constraint that keeps a service on one node.
 pub(crate) const PIN: &str = "node.id==";

@@ -10,12 +10,13 @@ use wsw_api::alert::settings::CONFIG;
 use wsw_api::entry::{Change, MAX_ROWS};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, TaskId};
+use wsw_api::labels::{BACKUP, BACKUP_TO};
 use wsw_api::object::{Cluster, Node, NodeState, NodeStatus};
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
 use wsw_api::spec::Availability;
 use wsw_api::task::{DesiredState, Task, TaskState, TaskStatus};
 use wsw_api::time::Time;
-use wsw_api::volume::settings::{BACKUP, BACKUP_TO, OFF};
+use wsw_api::volume::settings::OFF;
 use wsw_api::volume::{
     Backups, ClaimState, Repository, STATE_REPOSITORY, Snapshot, SwarmBackups, VolumeClaim,
 };

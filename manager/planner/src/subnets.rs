@@ -85,10 +85,7 @@ fn chosen(view: &Store, spec: &NetworkSpec) -> Option<AllocatedPool> {
     let own = cluster.and_then(|cluster| cluster.spec.address_pool.as_deref());
     let mut pool = own.cloned().unwrap_or_default();
     let taken = taken(view, &pool);
-    let asked = spec
-        .annotations
-        .labels
-        .get(wsw_api::service_labels::NETWORK_PREFIX);
+    let asked = spec.annotations.labels.get(wsw_api::labels::NETWORK_PREFIX);
     let asked = asked.and_then(|length| length.parse().ok());
     pool.prefix = pool.prefix.min(asked.unwrap_or(u8::MAX));
     let mut avoided = taken.clone();

@@ -1,9 +1,10 @@
 //! Tests of the events that an entry leads to.
 
 use super::*;
-use wsw_api::automation::{SCALE_MAX, SCALE_TARGET, Scale};
+use wsw_api::automation::Scale;
 use wsw_api::feature::LATEST_LEVEL;
 use wsw_api::id::ClusterId;
+use wsw_api::labels::{SCALE_MAX, SCALE_TARGET};
 use wsw_api::object::{Cluster, Meta};
 use wsw_api::payload::PayloadSpec;
 use wsw_api::spec::{Annotations, ClusterSpec, EndpointSpec, ServiceMode, ServiceSpec, TaskSpec};

@@ -13,8 +13,8 @@ use wsw_api::Error;
 /// Objects, and their field that may have a password: hooks, options of log drivers and of volumes' drivers,
 /// and the output of health checks.
 const HIDDEN: [(&str, &str); 6] = [
-    ("Labels", wsw_api::hooks::POST_START),
-    ("Labels", wsw_api::hooks::PRE_STOP),
+    ("Labels", wsw_api::labels::POST_START),
+    ("Labels", wsw_api::labels::PRE_STOP),
     ("LogDriver", "Options"),
     ("LogConfig", "Config"),
     ("DriverConfig", "Options"),

@@ -4,7 +4,8 @@ use super::*;
 use wsw_api::NodeId;
 use wsw_api::TaskId;
 use wsw_api::id::VolumeId;
-use wsw_api::volume::{ClaimState, CopyState, StrayCopy, VolumeClaim, settings};
+use wsw_api::labels::SCOPE;
+use wsw_api::volume::{ClaimState, CopyState, StrayCopy, VolumeClaim};
 
 const PRESENT: CopyState = CopyState::Present { bytes: None };
 
@@ -118,7 +119,7 @@ async fn removal_without_a_manager_is_reported_later() {
 async fn volume_that_was_created_for_its_node_binds_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let volumes = opened(dir.path(), Some(claim(ClaimState::Reserved)));
-    let labels = [(settings::SCOPE.into(), "node".into())].into();
+    let labels = [(SCOPE.into(), "node".into())].into();
     volumes
         .create(NewVolume { labels, ..data() })
         .await

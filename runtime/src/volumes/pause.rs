@@ -148,7 +148,7 @@ impl Pause {
         io::Error::other(format!(
             "the tasks would be paused for more than {:?}; raise the label {}",
             self.limit,
-            wsw_api::volume::settings::BACKUP_PAUSE
+            wsw_api::labels::BACKUP_PAUSE
         ))
     }
 

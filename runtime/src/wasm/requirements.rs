@@ -20,9 +20,9 @@ pub(super) fn for_task(
         _ if opens_directories || request.spec.container.labels.contains_key(labels::SQLITE) => {
             Group::Own(request.task)
         }
-        labels::Group::Shared => Group::Shared,
-        labels::Group::Service => Group::Service(request.service),
-        labels::Group::Own => Group::Own(request.task),
+        labels::ShimGroup::Shared => Group::Shared,
+        labels::ShimGroup::Service => Group::Service(request.service),
+        labels::ShimGroup::Own => Group::Own(request.task),
     };
     Requirements {
         group,

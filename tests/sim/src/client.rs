@@ -12,11 +12,11 @@ use crate::trace::event;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::sleep;
-use wsw_api::automation::{SCALE_MAX, SCALE_MIN, SCALE_TARGET};
 use wsw_api::control::{Request, Rollback, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::error::Class;
 use wsw_api::id::RequestId;
+use wsw_api::labels::{SCALE_MAX, SCALE_MIN, SCALE_TARGET};
 use wsw_api::object::Service;
 use wsw_api::spec::{
     Annotations, ContainerSpec, EndpointSpec, Placement, PortConfig, RestartPolicy, ServiceMode,
@@ -196,7 +196,7 @@ fn spec(name: &str) -> ServiceSpec {
         }
     }
     if !mode.is_job() && chance::below(4) == 0 {
-        labels.insert(wsw_api::offline::OFFLINE.to_owned(), "keep".to_owned());
+        labels.insert(wsw_api::labels::OFFLINE.to_owned(), "keep".to_owned());
     }
     let restart = RestartPolicy {
         delay: chance::below(3) as u64 * SECOND / 2,

@@ -17,12 +17,13 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use wsw_api::control::Write;
 use wsw_api::id::{JobId, NodeId};
+use wsw_api::labels::{MOVE, SCOPE};
 use wsw_api::session::{Assignments, WorkerFrame};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::volume::data::{Data, Found};
 use wsw_api::volume::{
     AtHome, BackupProgress, ClaimState, CopyId, CopyState, Move, MovePhase, MoveProgress, OnDisk,
-    StrayCopy, Volume, VolumeClaim, is_stray, settings,
+    StrayCopy, Volume, VolumeClaim, is_stray,
 };
 use wsw_planner::Store;
 
@@ -40,8 +41,8 @@ pub fn mount(scope: &str) -> Mount {
         ..Mount::default()
     };
     let options = mount.volume.get_or_insert_default();
-    options.labels.insert(settings::SCOPE.into(), scope.into());
-    options.labels.insert(settings::MOVE.into(), "drain".into());
+    options.labels.insert(SCOPE.into(), scope.into());
+    options.labels.insert(MOVE.into(), "drain".into());
     mount
 }
 

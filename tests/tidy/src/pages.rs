@@ -2,9 +2,10 @@
 
 use crate::files;
 
-/// Pages by their path.
+/// Pages by their path, without the generated ones.
 pub fn pages() -> Vec<(String, String)> {
-    let pages = files(|name| name.ends_with(".md"));
+    let mut pages = files(|name| name.ends_with(".md"));
+    pages.retain(|(_, text)| !text.starts_with("<!-- Generated"));
     assert!(pages.len() > 10, "{} pages", pages.len());
     pages
 }

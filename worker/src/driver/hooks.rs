@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::exec::Command;
 use wsw_api::health::State;
-use wsw_api::hooks::{self, POST_START, PRE_STOP};
+use wsw_api::hooks;
+use wsw_api::labels::{POST_START, PRE_STOP};
 use wsw_api::{TaskId, TaskState};
 
 /// Characters of a failed hook's output in the status of its task.

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use wsw_api::hooks::POST_START;
+use wsw_api::labels::POST_START;
 use wsw_api::payload::PayloadRef;
 use wsw_api::session::AssignedTask;
 use wsw_api::{TaskId, TaskState, TaskStatus, Template, Time};

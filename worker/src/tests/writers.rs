@@ -4,9 +4,9 @@ use super::fake::{assigned, service_id, task_id, template};
 use super::leader::{Leader, worker};
 use super::script::Script;
 use std::sync::Arc;
+use wsw_api::labels::SCOPE;
 use wsw_api::session::{AssignedTask, Assignments};
 use wsw_api::spec::{Mount, MountKind};
-use wsw_api::volume::settings::SCOPE;
 use wsw_api::{DesiredState as D, TaskState as S};
 
 /// Returns a complete set. Task `n` belongs to service `n`, which mounts the source.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use wsw_api::host_labels::NETWORK_MODE;
+use wsw_api::labels::NETWORK_MODE;
 use wsw_engine_types::{
     Map,
     network::{Ipam, NetworkCreate, Pool},

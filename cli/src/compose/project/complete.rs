@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
-use wsw_api::volume::settings::BACKUP_SECRET;
+use wsw_api::labels::BACKUP_SECRET;
 
 use super::{
     dotenv, entries, forms::Origin, items, short::default, take, texts, variables::Variables,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
-use wsw_api::host_labels as label;
+use wsw_api::labels::{self, ComposeKey};
 use wsw_engine_types::task::SeccompOptions;
 
 use super::Moved;
@@ -13,45 +13,34 @@ use crate::{
     text_file,
 };
 
-/// Keys whose value is that of their label.
-const SCALARS: [(&str, &str); 10] = [
-    ("cgroup", label::CGROUPNS),
-    ("cpu_shares", label::CPU_SHARES),
-    ("cpuset", label::CPUSET),
-    ("domainname", label::DOMAINNAME),
-    ("ipc", label::IPC),
-    ("memswap_limit", label::MEMORY_SWAP),
-    ("pid", label::PID),
-    ("privileged", label::PRIVILEGED),
-    ("shm_size", label::SHM_SIZE),
-    ("uts", label::UTS),
-];
-
 /// Moves the options. Returns the seccomp profile, which is too large for a label.
 pub(super) fn options(
     service: &mut Moved,
     directory: &Path,
 ) -> Result<Option<SeccompOptions>, String> {
-    for (key, label) in SCALARS {
+    for label in labels::ALL {
+        let ComposeKey::Copied(key) = label.compose else {
+            continue;
+        };
         let Some(value) = service.take(key).filter(|it| it != "0" || key == "cpuset") else {
             continue;
         };
         let text = value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned);
-        service.to["labels"][label] = text.into();
+        service.to["labels"][label.name] = text.into();
     }
     let rules = take(&mut service.from, "device_cgroup_rules");
     let (devices, gpus) = devices(service)?;
     let (options, seccomp) = security(service, directory)?;
     for (label, list) in [
         (
-            label::DEVICE_RULES,
+            labels::DEVICE_RULES,
             texts(&rules).map(str::to_owned).collect(),
         ),
-        (label::DEVICES, devices),
-        (label::GPUS, Vec::from_iter(gpus)),
-        (label::SECURITY_OPT, options),
+        (labels::DEVICES, devices),
+        (labels::GPUS, Vec::from_iter(gpus)),
+        (labels::SECURITY_OPT, options),
     ] {
         if !list.is_empty() {
             service.to["labels"][label] = list.join(",").into();

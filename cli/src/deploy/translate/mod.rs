@@ -21,7 +21,7 @@ mod together;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use wsw_api::{payload::PayloadKind, volume::settings::BACKUP_SECRET};
+use wsw_api::{labels::BACKUP_SECRET, payload::PayloadKind};
 use wsw_engine_types::release::ReleaseRequest;
 
 pub(super) use builds::{Build, Source};

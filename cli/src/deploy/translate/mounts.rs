@@ -9,7 +9,7 @@ use std::{
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use wsw_api::{
-    host_labels::{IMAGE_MOUNT, TMPFS},
+    labels::{IMAGE_MOUNT, TMPFS},
     payload::PayloadKind,
     standalone::read_tmpfs,
 };

@@ -9,9 +9,9 @@ use std::{
 
 use serde_json::{Value, json};
 use wsw_api::{
-    host_labels::{NETWORK_MODE, SERVICE},
+    host_labels::SERVICE,
+    labels::{NETWORK_MODE, NETWORK_PREFIX, PUBLISH, VIP},
     overlay::{DEFAULT_MTU, FRAME_OVERHEAD},
-    service_labels::{NETWORK_PREFIX, PUBLISH, VIP},
 };
 use wsw_engine_types::network::NetworkCreate;
 

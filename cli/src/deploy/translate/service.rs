@@ -2,11 +2,8 @@
 
 use serde_json::{Value, json};
 use wsw_api::{
-    automation::AFTER,
-    hooks::{Hook, POST_START, PRE_STOP},
-    host_labels::SECRET_ENV,
-    labels,
-    service_labels::PLACEMENT,
+    hooks::Hook,
+    labels::{self, AFTER, PLACEMENT, POST_START, PRE_STOP, SECRET_ENV},
 };
 use wsw_engine_types::{Platform, release::ReleasedService};
 
@@ -183,7 +180,7 @@ impl Translation<'_> {
             || self.is_joined(key)
             || service.to["network_mode"] == convert::HOST_MODE
             || service.to["deploy"]["placement"]["max_replicas_per_node"].is_number()
-            || service.to["labels"][wsw_api::host_labels::DEVICES].is_string();
+            || service.to["labels"][wsw_api::labels::DEVICES].is_string();
         if !is_job && !is_alone {
             service.default("deploy/update_config/order", "start-first");
             service.default("deploy/rollback_config/order", "start-first");

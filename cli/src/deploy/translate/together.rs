@@ -65,7 +65,9 @@ impl Translation<'_> {
             service.from["ipc"] = "shareable".into();
         }
         // Requests for a service without a network of its own go to the one whose network it uses.
-        let is_routing = |name: &str| name.starts_with("traefik.") || name.starts_with("wsw.http.");
+        let is_routing = |name: &str| {
+            name.starts_with("traefik.") || name.starts_with(wsw_api::labels::HTTP_PREFIX)
+        };
         let own = owner(services, key, "network_mode");
         if own != key && services[own]["network_mode"].is_null() {
             let labels = service

@@ -10,6 +10,7 @@ use wsw_api::alert::{self, Address, Alert, MAX_MUTE, MAX_MUTE_DAYS, MAX_MUTES};
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
+use wsw_api::labels::ALERT;
 use wsw_api::payload::{Payload, PayloadKind, PayloadSpec};
 use wsw_api::problem::Subject;
 use wsw_api::time::{Nanos, Time};
@@ -18,7 +19,7 @@ type Labels = BTreeMap<String, String>;
 
 /// Checks the label of a service or node, if it is new.
 pub(super) fn check_label(old: Option<&Labels>, new: &Labels) -> Result<()> {
-    match old.and_then(|old| old.get(alert::LABEL)) == new.get(alert::LABEL) {
+    match old.and_then(|old| old.get(ALERT)) == new.get(ALERT) {
         true => Ok(()),
         false => alert::delay(new).map(drop),
     }

@@ -1,24 +1,22 @@
 //! Checks of a service's automation labels: their values, the mode of the service, and cycles of
 //! dependencies.
 //!
-//! Owns: the warnings about labels without effect. Names and values are `wsw_api::automation`'s.
+//! Owns: the warnings about labels without effect. Names and values are in `wsw_api::labels`.
 
 use crate::Store;
 use crate::refusal::invalid;
 use std::collections::{BTreeMap, VecDeque};
-use wsw_api::automation::{
-    AFTER, Automation, CRON, REBALANCE, SCALE_MAX, SCALE_MIN, SCALE_TARGET, ScaleRule,
-};
+use wsw_api::automation::{Automation, ScaleRule};
 use wsw_api::error::Result;
 use wsw_api::feature::Feature;
-use wsw_api::labels::is_of_service;
+use wsw_api::labels::{
+    AFTER, CRON, OFFLINE, OFFLINE_SECRETS, PREFIX, REBALANCE, SCALE_MAX, SCALE_MIN, SCALE_TARGET,
+    is_of_service,
+};
 use wsw_api::object::Service;
-use wsw_api::offline::{self, OFFLINE, OFFLINE_SECRETS, Offline};
+use wsw_api::offline::{self, Offline};
 use wsw_api::payload::PayloadKind;
 use wsw_api::spec::{EndpointMode, PublishMode, ServiceMode, ServiceSpec};
-
-/// Prefix of wsw's own labels.
-const PREFIX: &str = "wsw.";
 
 /// Checks the labels of a new or updated service and returns warnings. Unchanged labels are not
 /// checked again: earlier versions accepted any value, and such a service can still be scaled.

@@ -7,10 +7,10 @@ use std::net::Ipv4Addr;
 use wsw_api::error::Result;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::has_routes;
-use wsw_api::host_labels::NETWORK_MODE;
+use wsw_api::labels::{NETWORK_MODE, PLACEMENT, VIP};
 use wsw_api::network::Network;
 use wsw_api::object::Service;
-use wsw_api::service_labels::{self, PLACEMENT, VIP};
+use wsw_api::service_labels;
 use wsw_api::spec::{Resources, ServiceSpec};
 
 /// Checks a new or updated service and returns a warning. Labels that an earlier version has stored
@@ -25,15 +25,16 @@ pub(super) fn check(
     if !spec.task.resources.swap.is_default() {
         view.require(Feature::Swap)?;
     }
-    if spec.task.container.has_compose_options() && old.is_none_or(|old| old.spec.task != spec.task)
-    {
-        view.require(Feature::Compose)?;
+    let is_new = old.is_none_or(|old| old.spec.task != spec.task);
+    if let Some(feature) = spec.task.feature().filter(|_| is_new) {
+        view.require(feature)?;
     }
     check_joins(view, spec)?;
-    if !spec.has_service_options() || old.is_some_and(|old| has_same_options(&old.spec, spec)) {
+    let is_same = old.is_some_and(|old| has_same_options(&old.spec, spec));
+    let Some(feature) = spec.feature().filter(|_| !is_same) else {
         return Ok(None);
-    }
-    view.require(Feature::ServiceOptions)?;
+    };
+    view.require(feature)?;
     service_labels::check(spec)?;
     check_vips(view, old, spec)?;
     let is_unbounded = service_labels::is_binpack(&spec.annotations.labels)

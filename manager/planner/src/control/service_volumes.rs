@@ -9,11 +9,11 @@ use crate::volumes::{self, node_name};
 use crate::{Store, backups, kept};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
-use wsw_api::labels;
+use wsw_api::labels::{self, BACKUP, BACKUP_SECRET, BACKUP_TO, SCOPE};
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::spec::{ClusterSpec, Mount, MountKind, ServiceMode, ServiceSpec, UpdateOrder};
 use wsw_api::volume::data::Data;
-use wsw_api::volume::settings::{self, BACKUP, BackupSettings, SCOPE};
+use wsw_api::volume::settings::{self, BackupSettings};
 
 /// Checks the settings of a service's volumes, and returns warnings.
 pub(crate) fn check_service(
@@ -145,8 +145,8 @@ fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>)
             None => "an anonymous volume has no home in the swarm".to_owned(),
         };
         match (backups.to, backups.secret) {
-            (None, _) => faults.push(format!("also set {}", settings::BACKUP_TO)),
-            (_, None) => faults.push(format!("also set {}", settings::BACKUP_SECRET)),
+            (None, _) => faults.push(format!("also set {}", BACKUP_TO)),
+            (_, None) => faults.push(format!("also set {}", BACKUP_SECRET)),
             _ if !volume.has_home(view) && is_own => faults.push(homeless),
             _ if !volume.has_home(view) => left_out.push(homeless),
             _ if backups.is_shared => saves_any = true,

@@ -10,11 +10,10 @@ use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::JobId;
+use wsw_api::labels::{BACKUP, BACKUP_CHECK, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::payload::{Payload, PayloadKind, PayloadSpec};
 use wsw_api::time::Time;
-use wsw_api::volume::settings::{
-    self, BACKUP, BACKUP_CHECK, BACKUP_SECRET, BACKUP_TO, BackupSettings,
-};
+use wsw_api::volume::settings::{self, BackupSettings};
 use wsw_api::volume::{BackupProgress, STATE_REPOSITORY, SwarmBackups, credentials};
 
 type Labels = BTreeMap<String, String>;

@@ -46,7 +46,9 @@ pub struct ServiceRoutes {
 /// True if a service has labels that may describe a route.
 pub(crate) fn has_labels(spec: &ServiceSpec) -> bool {
     let own = &spec.annotations.labels;
-    own.keys().any(|name| name.starts_with(labels::PREFIX)) || traefik::has_labels(own)
+    own.keys()
+        .any(|name| name.starts_with(wsw_api::labels::HTTP_PREFIX))
+        || traefik::has_labels(own)
 }
 
 fn stack(spec: &ServiceSpec) -> Option<&str> {

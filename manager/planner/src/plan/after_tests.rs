@@ -3,11 +3,12 @@
 use crate::fixture::{World, spec};
 use expect_test::{Expect, expect};
 use std::sync::Arc;
-use wsw_api::automation::{AFTER, SCALE_MAX, SCALE_MIN, SCALE_TARGET, Scale};
+use wsw_api::automation::Scale;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
 use wsw_api::health::HealthConfig;
 use wsw_api::id::ServiceId;
+use wsw_api::labels::{AFTER, SCALE_MAX, SCALE_MIN, SCALE_TARGET};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{RestartCondition, ServiceMode, ServiceSpec};
 use wsw_api::task::{Task, TaskState};

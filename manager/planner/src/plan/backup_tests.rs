@@ -5,10 +5,10 @@ use super::move_tests::complete;
 use crate::fixture::{World, node_id};
 use wsw_api::control::Write;
 use wsw_api::id::ServiceId;
+use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::NodeState;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::{Nanos, SECOND, Time};
-use wsw_api::volume::settings::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::volume::{BackupProgress, Backups, CopyState, Repository};
 
 const HOUR: Nanos = 3_600 * SECOND;
@@ -214,7 +214,7 @@ fn no_other_write_ends_scheduled_backups() {
     let mut spec = world.store.cluster().unwrap().spec.clone();
     spec.annotations
         .labels
-        .insert(wsw_api::volume::settings::SCOPE.into(), "node".into());
+        .insert(wsw_api::labels::SCOPE.into(), "node".into());
     assert!(crate::control::service_volumes::check_cluster(&world.store, &spec).is_err());
 }
 

@@ -6,7 +6,7 @@ use wsw_api::control::Write;
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::feature::{Feature, announce};
 use wsw_api::id::ServiceId;
-use wsw_api::labels::KEYVALUE;
+use wsw_api::labels::{KEYVALUE, SCOPE};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{
     Availability, Mount, MountKind, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
@@ -14,7 +14,6 @@ use wsw_api::spec::{
 };
 use wsw_api::task::TaskState;
 use wsw_api::time::SECOND;
-use wsw_api::volume::settings::SCOPE;
 use wsw_api::volume::{ClaimState, CopyState};
 
 pub(super) const PRESENT: CopyState = CopyState::Present { bytes: None };

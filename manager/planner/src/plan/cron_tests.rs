@@ -3,8 +3,8 @@
 use crate::Agenda;
 use crate::fixture::{World, node_id, spec};
 use crate::plan::next_run_by_wall_clock;
-use wsw_api::automation::{CRON, CRON_OVERLAP};
 use wsw_api::id::ServiceId;
+use wsw_api::labels::{CRON, CRON_OVERLAP};
 use wsw_api::object::{JobStatus, NodeState};
 use wsw_api::spec::{ServiceMode, ServiceSpec};
 use wsw_api::task::{Task, TaskState};

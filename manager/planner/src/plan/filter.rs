@@ -155,10 +155,7 @@ impl<'t> Pipeline<'t> {
             host_network: template.spec.host_network,
             propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
-            options: match template.spec.container.has_compose_options() {
-                true => Some(Feature::Compose),
-                false => (template.spec.has_service_options()).then_some(Feature::ServiceOptions),
-            },
+            options: template.spec.feature(),
         }
     }
 

@@ -7,10 +7,10 @@ use crate::fixture::{World, node_id};
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::id::ServiceId;
+use wsw_api::labels::MOVE;
 use wsw_api::object::NodeState;
 use wsw_api::spec::{Availability, RestartCondition, ServiceMode};
 use wsw_api::time::SECOND;
-use wsw_api::volume::settings::MOVE;
 use wsw_api::volume::{CopyState, MovePhase, MoveProgress};
 
 fn request(world: &mut World, node: u64, force: bool) -> Result<(), String> {

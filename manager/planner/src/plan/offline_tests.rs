@@ -3,8 +3,8 @@
 use super::claim_tests::{set_availability, wanted};
 use crate::fixture::{World, spec};
 use wsw_api::id::ServiceId;
+use wsw_api::labels::OFFLINE;
 use wsw_api::object::{NodeState, UpdateState};
-use wsw_api::offline::OFFLINE;
 use wsw_api::spec::{Availability, ServiceMode};
 use wsw_api::time::SECOND;
 

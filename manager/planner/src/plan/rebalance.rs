@@ -20,8 +20,8 @@ use crate::Store;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::automation::REBALANCE;
 use wsw_api::id::{NodeId, ServiceId, TaskId};
+use wsw_api::labels::REBALANCE;
 use wsw_api::object::Service;
 use wsw_api::task::{Task, TaskState};
 

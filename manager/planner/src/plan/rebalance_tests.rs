@@ -2,9 +2,9 @@
 
 use crate::fixture::{World, node, node_id, session, spec};
 use std::sync::Arc;
-use wsw_api::automation::REBALANCE;
 use wsw_api::entry::Change;
 use wsw_api::id::ServiceId;
+use wsw_api::labels::REBALANCE;
 use wsw_api::object::NodeState;
 use wsw_api::spec::{ServiceSpec, UpdateConfig};
 use wsw_api::task::{Task, TaskState};

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use wsw_api::object::{Service, Template};
 use wsw_api::spec::{ContainerSpec, ServiceSpec, TaskSpec, VolumeOptions};
 use wsw_api::task::Task;
-use wsw_api::volume::settings;
 
 /// Difference between the template of a task and the current one of its service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +71,7 @@ fn without_volume_settings(container: &ContainerSpec) -> Cow<'_, ContainerSpec> 
         if let Some(options) = &mut mount.volume {
             options
                 .labels
-                .retain(|name, _| !name.starts_with(settings::PREFIX));
+                .retain(|name, _| !name.starts_with(wsw_api::labels::VOLUME_PREFIX));
         }
         mount
             .volume

@@ -3,7 +3,7 @@
 use crate::fixture::{World, spec};
 use std::collections::BTreeMap;
 use wsw_api::control::Write;
-use wsw_api::host_labels::{ONE_OFF, PID};
+use wsw_api::labels::{ONE_OFF, PID};
 use wsw_api::spec::{Availability, ServiceSpec};
 use wsw_api::task::TaskState;
 use wsw_api::time::SECOND;

@@ -5,7 +5,8 @@ use crate::{Store, kept, volumes};
 use std::collections::BTreeMap;
 use wsw_api::automation::STACK;
 use wsw_api::feature::Feature;
-use wsw_api::service_labels::{COMPOSE, is_compose};
+use wsw_api::labels::COMPOSE;
+use wsw_api::service_labels::is_compose;
 use wsw_api::spec::{RestartCondition, ServiceMode, ServiceSpec};
 
 /// Longest label of a DNS name.

@@ -2,8 +2,9 @@
 
 use crate::fixture::{World, spec};
 use std::sync::Arc;
-use wsw_api::automation::{AFTER, STACK};
+use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
+use wsw_api::labels::AFTER;
 use wsw_api::release::{DEFAULT_TIMEOUT, Part, Release, State, Step};
 use wsw_api::spec::{Mount, MountKind, PortConfig, ServiceSpec};
 use wsw_api::task::{Task, TaskState};
@@ -212,7 +213,7 @@ fn stopped_service_does_not_start_beside_its_successor() {
     let running = world.store.service(&id).unwrap().spec.clone();
     world.update(id, |spec| {
         let labels = &mut spec.annotations.labels;
-        labels.insert(wsw_api::service_labels::STOPPED.into(), "true".into());
+        labels.insert(wsw_api::labels::STOPPED.into(), "true".into());
     });
     world.settle();
     begin(&mut world, vec![service("postgres", &["rows"])]).unwrap();

@@ -13,7 +13,7 @@ use crate::signals;
 use axum::response::IntoResponse;
 use http::{StatusCode, header};
 use std::time::Duration;
-use wsw_api::hooks::{POST_START, PRE_STOP};
+use wsw_api::labels::{POST_START, PRE_STOP};
 use wsw_api::time::SECOND;
 use wsw_api::{Class, Error, LocalTask, TaskId};
 

@@ -145,8 +145,8 @@ async fn check_features(call: &Call, spec: &ServiceSpec) -> Result<(), ApiError>
     if !spec.task.resources.swap.is_default() {
         call.view().await?.require(Feature::Swap)?;
     }
-    if spec.has_service_options() {
-        call.view().await?.require(Feature::ServiceOptions)?;
+    for feature in spec.task.feature().into_iter().chain(spec.feature()) {
+        call.view().await?.require(feature)?;
     }
     Ok(())
 }

@@ -212,7 +212,7 @@ fn spec_contains_only_documented_annotations() {
     let bytes = runtime_spec(
         &request,
         &image(),
-        &WasmLabels::default(),
+        &labels::parse(&BTreeMap::new()).unwrap(),
         vec!["/c/m.cwasm".into()],
         &mounts,
     )

@@ -7,13 +7,12 @@ use crate::host::now;
 use crate::tasks::FAILING;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wsw_api::automation::{SCALE_MAX, SCALE_MIN, SCALE_TARGET, STACK};
+use wsw_api::automation::STACK;
 use wsw_api::control::Write;
-use wsw_api::offline::OFFLINE;
+use wsw_api::labels::{MOVE, OFFLINE, SCALE_MAX, SCALE_MIN, SCALE_TARGET};
 use wsw_api::release::{Part, Release, Step};
 use wsw_api::spec::{Mount, PortConfig, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::time::SECOND;
-use wsw_api::volume::settings;
 use wsw_planner::release::{self, data};
 
 pub const APP: &str = "app";
@@ -35,7 +34,7 @@ fn mount(volume: &str) -> Mount {
     let mut mount = crate::volumes::mount("cluster");
     (mount.source, mount.target) = (volume.into(), format!("/{volume}"));
     let labels = &mut mount.volume.get_or_insert_default().labels;
-    labels.retain(|name, _| name == settings::MOVE && volume == VOLUMES[1]);
+    labels.retain(|name, _| name == MOVE && volume == VOLUMES[1]);
     mount
 }
 

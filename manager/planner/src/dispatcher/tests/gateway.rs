@@ -1,9 +1,9 @@
 //! Tests of the gateways' table.
 
 use super::*;
-use wsw_api::gateway::NODE_LABEL;
 use wsw_api::gateway::certificate::{Certificate, Challenge, Order};
 use wsw_api::gateway::table::{Changes, Key};
+use wsw_api::labels::GATEWAY;
 use wsw_api::time::SECOND;
 
 /// Two nodes with sessions, of which the second has no gateway, and a service with a route.
@@ -16,7 +16,7 @@ fn routed() -> (Desk, ServiceId) {
         node.spec
             .annotations
             .labels
-            .insert(NODE_LABEL.into(), "flase".into());
+            .insert(GATEWAY.into(), "flase".into());
     });
     desk.hello(1);
     desk.hello(2);

@@ -2,8 +2,9 @@
 
 use super::*;
 use crate::fixture::cluster_object;
-use wsw_api::automation::{SCALE_MAX, SCALE_MIN, SCALE_TARGET, Scale};
+use wsw_api::automation::Scale;
 use wsw_api::feature::LATEST_LEVEL;
+use wsw_api::labels::{SCALE_MAX, SCALE_MIN, SCALE_TARGET};
 use wsw_api::session::ServiceEndpoint;
 use wsw_api::spec::ServiceSpec;
 

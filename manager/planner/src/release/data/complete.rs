@@ -6,12 +6,12 @@ use crate::release::difference;
 use crate::{Store, kept, volumes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wsw_api::host_labels::IMAGE_MOUNT;
 use wsw_api::id::TaskId;
+use wsw_api::labels::{IMAGE_MOUNT, SCOPE};
 use wsw_api::object::Service;
 use wsw_api::spec::{MountKind, ServiceMode, ServiceSpec};
 use wsw_api::volume::data::Data;
-use wsw_api::volume::settings::{self, SCOPE};
+use wsw_api::volume::settings;
 
 /// Replicas whose anonymous volumes a service adopts: each adds a branch to the name of the mount.
 const MAX_ADOPTED: usize = 16;

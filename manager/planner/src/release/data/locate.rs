@@ -11,10 +11,10 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::automation::STACK;
 use wsw_api::id::NodeId;
+use wsw_api::labels::SCOPE;
 use wsw_api::object::Service;
 use wsw_api::spec::{ServiceMode, ServiceSpec};
 use wsw_api::volume::data::{Data, Found, Use};
-use wsw_api::volume::settings::SCOPE;
 
 /// Replicas of a service whose own volumes are searched and shown. Further ones are claimed where their
 /// tasks start.

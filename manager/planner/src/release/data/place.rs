@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::automation::STACK;
 use wsw_api::error::{Error, Result};
 use wsw_api::id::NodeId;
+use wsw_api::labels::SCOPE;
 use wsw_api::spec::{PublishMode, ServiceMode, ServiceSpec};
 use wsw_api::volume::ClaimState;
 use wsw_api::volume::data::{self, Data, Use};
-use wsw_api::volume::settings::SCOPE;
 
 /// A unit with the locations of its data.
 struct Located<'a> {

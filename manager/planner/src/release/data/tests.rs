@@ -5,10 +5,10 @@ use crate::fixture::{World, node_id};
 use crate::release::tests::{begin, finish, service};
 use crate::volumes::{Mounted, node_name};
 use wsw_api::control::Write;
+use wsw_api::labels::SCOPE;
 use wsw_api::object::NodeState;
 use wsw_api::spec::{ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::volume::data::Found;
-use wsw_api::volume::settings::SCOPE;
 
 /// Three nodes, with what each has on its disk.
 struct Site {

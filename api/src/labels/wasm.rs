@@ -1,31 +1,16 @@
-//! The `wsw.*` container labels: settings that Docker's API has no field for.
+//! The labels that any task or standalone container can have. Most are for WebAssembly.
 //!
-//! Owns: names, parsing, defaults. An unknown label with the prefix `wsw.` is refused by name.
+//! Owns: the refusal of unknown `wsw.*` labels of containers.
 
-use crate::automation;
-use crate::error::{Error, Result};
+use super::{
+    ALLOW_OUTBOUND, BLOBSTORE, GROUP, Group, KEYVALUE, LOOPBACK, Labels, MAX_INSTANCES, PREFIX,
+    PROXY_PROTOCOL, QUEUE, REQUEST_TIMEOUT, REUSE, RUNTIME, SQLITE, TRUSTED_PROXIES,
+};
+use super::{check_value, group, is_of_service, is_on, number, read, refused};
+use crate::error::Result;
 use crate::mount::volume_name;
 use crate::outbound::Outbound;
-use crate::shim;
-use std::collections::BTreeMap;
-
-/// Prefix of the labels of volumes.
-pub(crate) const VOLUME_PREFIX: &str = "wsw.volume.";
-/// Label of a service or node: `off`, or the time after which its problems are alerts.
-pub const ALERT: &str = "wsw.alert";
-pub const ALLOW_OUTBOUND: &str = "wsw.wasm.allow-outbound";
-pub const LOOPBACK: &str = "wsw.wasm.loopback";
-pub const MAX_INSTANCES: &str = "wsw.wasm.max-instances";
-pub const QUEUE: &str = "wsw.wasm.queue";
-pub const REQUEST_TIMEOUT: &str = "wsw.wasm.request-timeout";
-pub const REUSE: &str = "wsw.wasm.reuse";
-pub const KEYVALUE: &str = shim::KEYVALUE;
-pub const SQLITE: &str = shim::SQLITE;
-pub const BLOBSTORE: &str = shim::BLOBSTORE;
-pub const TRUSTED_PROXIES: &str = shim::TRUSTED_PROXIES;
-pub const GROUP: &str = "wsw.wasm.group";
-pub const RUNTIME: &str = "wsw.runtime";
-pub const PROXY_PROTOCOL: &str = "wsw.ingress.proxy-protocol";
+use crate::{shim, values};
 
 /// Labels that name a volume for the data of an interface. The shim's annotations have the same names.
 const STORES: [&str; 3] = [KEYVALUE, SQLITE, BLOBSTORE];
@@ -37,7 +22,7 @@ const MAX_RUNTIME: usize = 255;
 
 /// Tasks that share a shim process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Group {
+pub enum ShimGroup {
     /// Any tasks of the node.
     #[default]
     Shared,
@@ -58,7 +43,7 @@ pub struct WasmLabels {
     pub reuse: Option<u32>,
     /// Clients whose `X-Forwarded-*` headers the guest gets.
     pub trusted_proxies: shim::Ranges,
-    pub group: Group,
+    pub group: ShimGroup,
     /// Addresses that its tasks may reach.
     pub outbound: Outbound,
     /// Its guests may listen on any TCP port, for their own connections.
@@ -69,111 +54,66 @@ pub struct WasmLabels {
     pub proxy_protocol: bool,
 }
 
-impl Default for WasmLabels {
-    fn default() -> Self {
-        Self {
-            max_instances: shim::DEFAULT_MAX_INSTANCES,
-            queue: shim::DEFAULT_QUEUE,
-            request_timeout_ns: shim::DEFAULT_REQUEST_TIMEOUT,
-            reuse: None,
-            trusted_proxies: shim::Ranges::default(),
-            group: Group::Shared,
-            outbound: Outbound::default(),
-            loopback: false,
-            runtime: None,
-            proxy_protocol: false,
-        }
-    }
-}
-
-/// Parses all `wsw.*` labels; other labels belong to the user.
-pub fn parse(labels: &BTreeMap<String, String>) -> Result<WasmLabels> {
-    let mut out = WasmLabels::default();
-    for (name, value) in labels.iter().filter(|(name, _)| name.starts_with("wsw.")) {
-        match name.as_str() {
-            MAX_INSTANCES => out.max_instances = number(name, value, 1, 10_000)?,
-            QUEUE => out.queue = number(name, value, 0, 100_000)?,
-            REQUEST_TIMEOUT => out.request_timeout_ns = duration(name, value)?,
-            REUSE => out.reuse = Some(number(name, value, 1, 100_000)?),
-            KEYVALUE | SQLITE | BLOBSTORE => {
-                let store = swarm_store(labels).filter(|_| name == KEYVALUE);
-                volume_name(store.unwrap_or(value))
-                    .map_err(|why| Error::invalid(format!("label {name}: {why}")))?;
-            }
-            TRUSTED_PROXIES => {
-                let ranges = shim::Ranges::parse(value).filter(|ranges| !ranges.is_empty());
-                let want = "addresses or networks, such as 10.0.0.0/8,192.0.2.7";
-                out.trusted_proxies = ranges.ok_or_else(|| bad(name, value, want))?;
-            }
-            GROUP => {
-                out.group = match value.as_str() {
-                    "shared" => Group::Shared,
-                    "service" => Group::Service,
-                    "own" => Group::Own,
-                    _ => return Err(bad(name, value, "shared, service or own")),
-                }
-            }
-            ALLOW_OUTBOUND => {
-                out.outbound = Outbound::parse(value)
-                    .map_err(|why| Error::invalid(format!("label {name}: {why}")))?
-            }
-            LOOPBACK => {
-                out.loopback = value
-                    .parse()
-                    .map_err(|_| bad(name, value, "true or false"))?
-            }
-            RUNTIME => out.runtime = Some(runtime(name, value)?),
-            PROXY_PROTOCOL => {
-                out.proxy_protocol = match value.as_str() {
-                    "v2" => true,
-                    _ => return Err(bad(name, value, "v2, or remove the label")),
-                }
-            }
-            _ if crate::host_labels::is_known(name) => {}
+/// Checks the names of a container's `wsw.*` labels, and parses those of [`Group::Wasm`].
+pub fn parse(labels: &Labels) -> Result<WasmLabels> {
+    for (name, value) in labels.iter().filter(|(name, _)| name.starts_with(PREFIX)) {
+        match group(name) {
+            Some(Group::Wasm) => check_value(name, value)?,
+            Some(Group::Host | Group::Task) => {}
             _ if is_of_service(name) => {
-                return Err(Error::invalid(format!(
-                    "label {name}: set it on the service (--label, deploy.labels), not on its containers"
-                )));
+                let why = "set it on the service (--label, deploy.labels), not on its containers";
+                return Err(refused(name, why));
             }
             _ => {
-                return Err(Error::invalid(format!(
-                    "label {name}: unknown label of the reserved prefix \"wsw.\"; remove it or correct its name"
-                )));
+                let why =
+                    "unknown label of the reserved prefix \"wsw.\"; remove it or correct its name";
+                return Err(refused(name, why));
             }
         }
     }
-    Ok(out)
-}
-
-/// True for the labels that wsw reads from a service, and not from its containers.
-pub fn is_of_service(name: &str) -> bool {
-    automation::LABELS.contains(&name)
-        || [crate::offline::OFFLINE, crate::offline::OFFLINE_SECRETS].contains(&name)
-        || name == ALERT
-        || name.starts_with(VOLUME_PREFIX)
-        || name.starts_with(crate::gateway::labels::PREFIX)
-        || crate::service_labels::is_known(name)
+    let get = |name: &str| labels.get(name).map(String::as_str);
+    for name in STORES {
+        let store = swarm_store(labels).filter(|_| name == KEYVALUE);
+        let checked = store.or(get(name)).map(volume_name).transpose();
+        checked.map_err(|why| refused(name, why))?;
+    }
+    let outbound = get(ALLOW_OUTBOUND).map(Outbound::parse).transpose();
+    let timeout = read(labels, REQUEST_TIMEOUT, values::duration)?;
+    Ok(WasmLabels {
+        max_instances: number(labels, MAX_INSTANCES).unwrap_or(shim::DEFAULT_MAX_INSTANCES),
+        queue: number(labels, QUEUE).unwrap_or(shim::DEFAULT_QUEUE),
+        request_timeout_ns: timeout.unwrap_or(shim::DEFAULT_REQUEST_TIMEOUT),
+        reuse: number(labels, REUSE),
+        trusted_proxies: read(labels, TRUSTED_PROXIES, shim::Ranges::parse)?.unwrap_or_default(),
+        group: match get(GROUP) {
+            Some("service") => ShimGroup::Service,
+            Some("own") => ShimGroup::Own,
+            _ => ShimGroup::Shared,
+        },
+        outbound: outbound
+            .map_err(|why| refused(ALLOW_OUTBOUND, why))?
+            .unwrap_or_default(),
+        loopback: is_on(labels, LOOPBACK),
+        runtime: read(labels, RUNTIME, runtime)?,
+        proxy_protocol: labels.contains_key(PROXY_PROTOCOL),
+    })
 }
 
 /// Name of the swarm's key-value store that a task uses.
-pub fn swarm_store(labels: &BTreeMap<String, String>) -> Option<&str> {
+pub fn swarm_store(labels: &Labels) -> Option<&str> {
     labels.get(KEYVALUE)?.strip_prefix(SWARM_PREFIX)
 }
 
 /// Labels that name a volume for the data of an interface, each with its volume.
-pub fn volumes(labels: &BTreeMap<String, String>) -> impl Iterator<Item = (&'static str, &str)> {
+pub fn volumes(labels: &Labels) -> impl Iterator<Item = (&'static str, &str)> {
     let named = STORES.into_iter();
     let named = named.filter_map(|label| Some((label, labels.get(label)?.as_str())));
     named.filter(|(_, volume)| !volume.starts_with(SWARM_PREFIX))
 }
 
-fn bad(name: &str, value: &str, want: &str) -> Error {
-    Error::invalid(format!("label {name}: {value:?} is not valid; use {want}"))
-}
-
 /// Checks a shim's name, such as `io.containerd.runc.v2`, or the absolute path of its binary. The
 /// node checks later if it has it.
-fn runtime(name: &str, value: &str) -> Result<String> {
+fn runtime(value: &str) -> Option<String> {
     let plain = |text: &str| {
         text.bytes()
             .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_'))
@@ -187,27 +127,7 @@ fn runtime(name: &str, value: &str) -> Result<String> {
         && value.starts_with('/')
         && !value.ends_with('/')
         && !value.chars().any(char::is_control);
-    if value.len() > MAX_RUNTIME || !(is_name || is_path) {
-        return Err(bad(
-            name,
-            value,
-            "a shim's name such as io.wsw.wasm.v1, or the absolute path of its program",
-        ));
-    }
-    Ok(value.to_owned())
-}
-
-fn number(name: &str, value: &str, low: u32, high: u32) -> Result<u32> {
-    let parsed = value
-        .parse::<u32>()
-        .ok()
-        .filter(|n| (low..=high).contains(n));
-    parsed.ok_or_else(|| bad(name, value, &format!("a number from {low} to {high}")))
-}
-
-pub(crate) fn duration(name: &str, value: &str) -> Result<u64> {
-    let nanos = crate::values::duration(value).filter(|nanos| *nanos > 0);
-    nanos.ok_or_else(|| bad(name, value, "a duration such as 500ms, 30s, 2m"))
+    (value.len() <= MAX_RUNTIME && (is_name || is_path)).then(|| value.to_owned())
 }
 
 #[cfg(test)]
@@ -215,17 +135,21 @@ mod tests {
     use super::*;
 
     fn one(name: &str, value: &str) -> Result<WasmLabels> {
-        parse(&BTreeMap::from([(name.to_owned(), value.to_owned())]))
+        parse(&Labels::from([(name.to_owned(), value.to_owned())]))
     }
 
     #[test]
     fn parses_own_labels_and_ignores_others() {
-        assert_eq!(one("com.example", "x").unwrap(), WasmLabels::default());
+        let plain = one("com.example", "x").unwrap();
+        for name in [MAX_INSTANCES, QUEUE, REQUEST_TIMEOUT, GROUP] {
+            let documented = crate::labels::find(name).unwrap().default;
+            assert_eq!(one(name, documented).unwrap(), plain, "{name}");
+        }
         assert_eq!(
             one(REQUEST_TIMEOUT, "500ms").unwrap().request_timeout_ns,
             500_000_000
         );
-        assert_eq!(one(GROUP, "own").unwrap().group, Group::Own);
+        assert_eq!(one(GROUP, "own").unwrap().group, ShimGroup::Own);
         assert_eq!(one(MAX_INSTANCES, "7").unwrap().max_instances, 7);
         assert_eq!(one(REUSE, "7").unwrap().reuse, Some(7));
     }
@@ -275,7 +199,7 @@ mod tests {
         );
         assert!(
             one(PROXY_PROTOCOL, "v2").unwrap().proxy_protocol
-                && !WasmLabels::default().proxy_protocol
+                && !one("com.example", "x").unwrap().proxy_protocol
         );
     }
 
