@@ -109,7 +109,9 @@ fn help_begins_with_the_readme_commands() {
     let home = Home::new();
     let help = run(client(home.path(), Path::new(*WSW)).arg("--help")).ok();
     let first = help.split("Commands:").nth(1).expect("it lists commands");
-    for name in ["up", "example", "run", "service", "top", "doctor", "down"] {
+    for name in [
+        "up", "deploy", "example", "run", "service", "top", "doctor", "down",
+    ] {
         assert!(first.contains(&format!("\n  {name} ")), "{name}: {help}");
     }
 }

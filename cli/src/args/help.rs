@@ -13,8 +13,9 @@ const DEFAULT_WIDTH: usize = 80;
 /// Minimum width of a command's name.
 const NAME_WIDTH: usize = 11;
 /// Commands that the root's help lists first, in the order in which a new user needs them.
-const COMMON: [&str; 11] = [
+const COMMON: [&str; 12] = [
     "up",
+    "deploy",
     "example",
     "run",
     "ps",
