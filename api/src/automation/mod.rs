@@ -16,8 +16,8 @@ pub use dependency::{Condition, Dependency, MAX_DEPENDENCIES, STACK};
 pub use scale::{Load, Scale, ScaleRule, Target};
 pub use schedule::Schedule;
 
-/// Settings from the labels of a service (`Automation::parse`). The default has no automation.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+/// Settings from the labels of a service (`Automation::parse`).
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Automation {
     pub scale: Option<ScaleRule>,
     /// Times at which a job runs again.

@@ -13,8 +13,20 @@ const MAX_TARGET: u32 = 1_000_000;
 const MAX_PERCENT: u32 = 10_000;
 
 impl Automation {
-    /// Parses the labels of a service; an error names the label. The planner treats a stored
-    /// service with an error as one without automation: earlier versions accepted any value.
+    pub const NONE: Self = Self {
+        scale: None,
+        schedule: None,
+        after: Vec::new(),
+        rebalance: false,
+    };
+
+    /// Reads labels that were accepted once. Earlier versions accepted any value: with an error, the
+    /// service has no automation.
+    pub fn of_stored(labels: &Labels) -> Self {
+        Self::parse(labels).unwrap_or(Self::NONE)
+    }
+
+    /// Parses the labels of a service; an error names the label.
     pub fn parse(labels: &Labels) -> Result<Self> {
         labels::check(labels, Group::Automation)?;
         Ok(Self {
@@ -98,7 +110,7 @@ mod tests {
     #[test]
     fn parses_all_labels_and_ignores_others() {
         let none = parse(&[("wsw.other", "x"), ("com.example", "y")]).unwrap();
-        assert_eq!(none, Automation::default());
+        assert_eq!(none, Automation::NONE);
         let all = parse(&[
             (SCALE_MIN, "0"),
             (SCALE_MAX, "10"),

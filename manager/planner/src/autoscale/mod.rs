@@ -133,7 +133,7 @@ impl Autoscale {
         self.services.retain(|id, _| view.service(id).is_some());
         for id in std::mem::take(&mut self.reported) {
             let service = view.service(&id).filter(|service| !service.pending_delete);
-            let rule = service.and_then(|service| view.scale_rule(&service.spec));
+            let rule = service.and_then(|service| view.scale_rule(service));
             let (Some(service), Some(rule)) = (service, rule) else {
                 self.services.remove(&id);
                 continue;

@@ -365,7 +365,7 @@ fn number_stays_during_an_update() {
         .apply(vec![Change::PutService(Box::new(updating))]);
     let service = web.world.store.service(&web.id).unwrap().clone();
     let mut measured = ServiceMeasurements::default();
-    let rule = web.world.store.scale_rule(&service.spec).unwrap();
+    let rule = web.world.store.scale_rule(&service).unwrap();
     for second in 0..200 {
         let now = web.world.now.after(second * SECOND);
         for node in [1, 2] {
@@ -385,7 +385,7 @@ fn scaling_waits_for_old_managers() {
     let id = world.create(ruled(3, 5, "inflight=20"));
     let service = world.store.service(&id).unwrap();
     assert_eq!(world.store.replicas(service), 1);
-    assert!(world.store.scale_rule(&service.spec).is_none());
+    assert!(world.store.scale_rule(service).is_none());
     let wanted = world
         .store
         .tasks()

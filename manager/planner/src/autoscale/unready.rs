@@ -58,7 +58,7 @@ impl Unready {
 
 /// True if the service may sleep and has no usable task, although its tasks find nodes.
 fn is_unready(view: &Store, service: &Service, now: Time) -> bool {
-    let rule = view.scale_rule(&service.spec);
+    let rule = view.scale_rule(service);
     let may_sleep = rule.is_some_and(|rule| rule.min == 0) && view.can_wake(service);
     let status = service.update_status.as_ref();
     let is_updating = status.is_some_and(|status| status.state.is_in_progress());

@@ -131,7 +131,7 @@ pub(super) fn check_cycle(view: &Store, spec: &ServiceSpec) -> Result<()> {
     let mut waiting: BTreeMap<&str, &str> = BTreeMap::new();
     let mut queue = VecDeque::from([&spec.annotations]);
     while let Some(own) = queue.pop_front() {
-        let after = Automation::parse(&own.labels).unwrap_or_default().after;
+        let after = Automation::of_stored(&own.labels).after;
         for dependency in after {
             // The checked service may be new, so the store does not have it.
             let names = dependency.names(&own.labels);

@@ -7,7 +7,7 @@ use super::payload::STACK;
 use super::service::Intent;
 use crate::Store;
 use crate::store::clamp;
-use wsw_api::automation::Scale;
+use wsw_api::automation::{Automation, Scale};
 use wsw_api::control::Rollback;
 use wsw_api::entry::Change;
 use wsw_api::object::Service;
@@ -29,8 +29,9 @@ pub(super) fn after_update(
         service: old.id,
         scale,
     };
-    let (ServiceMode::Replicated { replicas }, Some(rule)) = (new.mode, view.scale_rule(new))
-    else {
+    let rule = Automation::of_stored(&new.annotations.labels).scale;
+    let rule = rule.filter(|_| view.can_scale(new));
+    let (ServiceMode::Replicated { replicas }, Some(rule)) = (new.mode, rule) else {
         return stored.map(|_| set(None));
     };
     let is_same = intent.is_scaling && is_same_number(old, new);

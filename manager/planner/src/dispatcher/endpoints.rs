@@ -140,7 +140,7 @@ fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
             None => ports.push(port.clone()),
         }
     }
-    let is_measured = view.scale_rule(&service.spec).is_some();
+    let is_measured = view.scale_rule(service).is_some();
     if ports.is_empty() && restricted.is_empty() && !is_measured {
         return None;
     }

@@ -114,7 +114,7 @@ impl GatewayTable {
         let row = service.map(|service| {
             let is_replicated = matches!(service.spec.mode, ServiceMode::Replicated { .. });
             let is_wanted = !is_replicated || view.replicas(service) > 0;
-            let is_woken = || is_wanted && view.scale_rule(&service.spec).is_some();
+            let is_woken = || is_wanted && view.scale_rule(service).is_some();
             let state = if view.is_asleep(service) || (serving.is_empty() && is_woken()) {
                 ServiceState::Asleep
             } else if is_wanted {

@@ -289,7 +289,7 @@ fn service_row(view: &Store, network: NetworkId, id: &ServiceId) -> Option<Servi
 
 /// True for a service without replicas while nobody uses it.
 fn can_sleep(view: &Store, service: &Service) -> bool {
-    let rule = view.scale_rule(&service.spec);
+    let rule = view.scale_rule(service);
     rule.is_some_and(|rule| rule.min == 0)
 }
 

@@ -15,11 +15,11 @@ use super::{Piece, job};
 use crate::Store;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wsw_api::automation::{Automation, Schedule};
+use wsw_api::automation::Schedule;
 use wsw_api::entry::{Change, Guard};
 use wsw_api::id::ServiceId;
 use wsw_api::object::{JobStatus, Service, UpdateState, UpdateStatus};
-use wsw_api::spec::{ServiceMode, ServiceSpec};
+use wsw_api::spec::ServiceMode;
 use wsw_api::task::{DesiredState, Task};
 use wsw_api::time::Time;
 
@@ -51,7 +51,7 @@ pub(crate) fn write(view: &Store, old: Option<&Arc<Service>>, service: &mut Serv
     // A run that is due now would be lost: the schedule counts from this write on.
     let is_due = || old.is_some_and(|old| matches!(decide(view, old, now), Next::Begins));
     let shown = view.by_wall_clock(now);
-    if schedule(&service.spec).is_none() || is_forced || is_due() {
+    if schedule(view, service).is_none() || is_forced || is_due() {
         service.job = Some(following(last, shown));
         return;
     }
@@ -97,7 +97,7 @@ fn piece(view: &Store, service: &Arc<Service>, now: Time) -> Option<Piece> {
 }
 
 fn decide(view: &Store, service: &Arc<Service>, now: Time) -> Next {
-    let Some(schedule) = schedule(&service.spec).filter(|_| !service.pending_delete) else {
+    let Some(schedule) = schedule(view, service).filter(|_| !service.pending_delete) else {
         return Next::Waits;
     };
     if changed_at(view, service) > view.by_wall_clock(now) {
@@ -127,7 +127,7 @@ fn next_run(view: &Store, schedule: &Schedule, service: &Service) -> Option<Time
 
 /// Next run of a job with a schedule, as the leader's wall clock shows it.
 pub fn next_run_by_wall_clock(view: &Store, service: &Service) -> Option<Time> {
-    schedule(&service.spec)?.next_after(changed_at(view, service))
+    schedule(view, service)?.next_after(changed_at(view, service))
 }
 
 /// Wall clock time from which the schedule counts: that of the last change, as recorded then.
@@ -152,16 +152,13 @@ fn changed_at(view: &Store, service: &Service) -> Time {
     }
 }
 
-fn schedule(spec: &ServiceSpec) -> Option<Schedule> {
-    if !spec.mode.is_job() {
-        return None;
-    }
-    // Earlier versions accepted any value of the labels.
-    Automation::parse(&spec.annotations.labels).ok()?.schedule
+fn schedule(view: &Store, service: &Service) -> Option<Schedule> {
+    let automation = service.spec.mode.is_job().then(|| view.automation(service));
+    automation?.schedule.clone()
 }
 
-pub(crate) fn has_schedule(spec: &ServiceSpec) -> bool {
-    schedule(spec).is_some()
+pub(crate) fn has_schedule(view: &Store, service: &Service) -> bool {
+    schedule(view, service).is_some()
 }
 
 /// Number of iterations with tasks that run, are to run, or are still to be created.

@@ -138,7 +138,7 @@ fn last_run(view: &Store, service: &Service) -> Option<Finding> {
     let tasks = view.tasks_of_service(&service.id);
     let earlier = tasks.filter(|task| task.job_iteration < current);
     let last = earlier.max_by_key(|task| (task.job_iteration, task.meta.created_at))?;
-    (has_failed(service, last) && cron::has_schedule(&service.spec))
+    (has_failed(service, last) && cron::has_schedule(view, service))
         .then(|| Finding::of_failure(last))
         .filter(|_| !after::is_complete(view, service))
 }

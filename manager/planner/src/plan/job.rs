@@ -12,6 +12,7 @@ use super::slot::{self, Kind, Occupant};
 use super::update::Rollout;
 use super::work::Work;
 use super::{cron, history};
+use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::object::Service;
@@ -25,11 +26,9 @@ struct Slot<'a> {
 }
 
 /// Turns the iteration that a write has begun into one without tasks: a rollback repeats no job.
-pub(crate) fn skip(service: &mut Service) {
-    if let Some(job) = service
-        .job
-        .as_mut()
-        .filter(|_| !cron::has_schedule(&service.spec))
+pub(crate) fn skip(view: &Store, service: &mut Service) {
+    if !cron::has_schedule(view, service)
+        && let Some(job) = &mut service.job
     {
         job.iteration = job.iteration.max(1);
         job.last_execution = Time::default();

@@ -35,7 +35,9 @@ pub(crate) enum Standing {
 /// Judges a service by the tasks that it has got since a write.
 pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standing {
     let spec = &service.spec;
-    if is_stopped(&spec.annotations.labels) || job::is_skipped(service) || cron::has_schedule(spec)
+    if is_stopped(&spec.annotations.labels)
+        || job::is_skipped(service)
+        || cron::has_schedule(view, service)
     {
         return Standing::Up(Some(written));
     }

@@ -14,6 +14,7 @@ use super::together;
 use crate::constraint::Constraint;
 use crate::volumes::{self, Mounted};
 use crate::{Store, joins};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::Automation;
@@ -106,7 +107,7 @@ pub(super) struct Work<'a> {
     /// It joins another service, or another one joins it.
     pub(super) is_joined: bool,
     /// Settings from the labels of the service; none if one of them is not valid.
-    pub(super) automation: Automation,
+    pub(super) automation: Cow<'a, Automation>,
     /// Dependency that its new tasks wait for.
     pub(super) hold: Option<Hold>,
     /// True when only some of the service's slots are checked.
@@ -163,8 +164,7 @@ impl<'a> Work<'a> {
             template,
             mounted: Mounted::of_service(view, service),
             is_joined: joins::is_joined(view, service),
-            // Earlier versions accepted any value of the labels.
-            automation: Automation::parse(&service.spec.annotations.labels).unwrap_or_default(),
+            automation: view.automation(service),
             hold: None,
             partial: false,
             job: service
@@ -187,7 +187,9 @@ impl<'a> Work<'a> {
             seen: BTreeMap::new(),
             differences: BTreeMap::new(),
         };
-        work.automation.rebalance &= !work.is_joined;
+        if work.is_joined {
+            work.automation.to_mut().rebalance = false;
+        }
         work.hold = after::hold(&work);
         work
     }

@@ -53,7 +53,7 @@ fn describe(view: &Store, service: &Service, found: Finding, of_nodes: &[Problem
         problem.delay = Some(RELEASE_DELAY);
     } else if task.is_some_and(|task| view.is_kept_offline(task)) {
         problem.delay = Some(OFFLINE_DELAY);
-    } else if has_schedule(&service.spec)
+    } else if has_schedule(view, service)
         && task.is_some_and(|task| diagnosis::has_failed(service, task))
         && !tasks.any(|task| task.is_runnable())
     {

@@ -163,7 +163,7 @@ fn named_by<'a>(
     let Some(labels) = spec.map(|spec| &spec.annotations.labels) else {
         return Vec::new();
     };
-    let after = Automation::parse(labels).unwrap_or_default().after;
+    let after = Automation::of_stored(labels).after;
     let found = after.iter().filter_map(|dependency| {
         let other = dependency
             .names(labels)

@@ -125,7 +125,7 @@ fn apply(
         .filter(|_| head.restores.is_some())
     {
         if let Change::PutService(service) = change {
-            skip_job(service);
+            skip_job(view, service);
         }
     }
     Ok(Some(decision))
@@ -160,7 +160,7 @@ fn revert(
             continue;
         };
         if service.spec.mode.is_job() {
-            skip_job(service);
+            skip_job(view, service);
         } else if part.spec.is_some() && before.is_some() && !part.is_replaced {
             let message = format!("release {} is rolled back", head.number);
             service.update_status = Some(rollback_status(now, &message));

@@ -10,6 +10,7 @@ use super::template::templates_of;
 use super::{ChangeSet, Store};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use wsw_api::automation::Automation;
 use wsw_api::entry::{ApplyResult, Change, Entry, Outcome, REMEMBERED_REQUESTS};
 use wsw_api::id::{NetworkId, NodeId, RequestId, ServiceId, SessionId};
 use wsw_api::labels::REBALANCE;
@@ -349,6 +350,10 @@ impl Store {
 
     pub(super) fn index_service(&mut self, service: &Service) {
         self.index_seeker(service);
+        let automation = Automation::of_stored(&service.spec.annotations.labels);
+        if automation != Automation::NONE {
+            self.automations.insert(service.id, Arc::new(automation));
+        }
         if service.pending_delete {
             return;
         }
@@ -386,6 +391,7 @@ impl Store {
             }
         }
         self.globals.remove(&service.id);
+        self.automations.remove(&service.id);
         for name in service.spec.task.container.joins() {
             self.followers.remove(&(name.to_owned(), service.id));
         }

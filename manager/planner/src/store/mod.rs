@@ -55,6 +55,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::alert::Alert;
+use wsw_api::automation::Automation;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::gateway::certificate::Certificate;
@@ -104,6 +105,8 @@ pub struct Store {
     globals: OrdSet<ServiceId>,
     /// Services that join others, each behind the name of its partner.
     followers: OrdSet<(String, ServiceId)>,
+    /// Parsed labels of the services that have any automation.
+    automations: OrdMap<ServiceId, Arc<Automation>>,
     texts: text::Texts,
     networks: OrdMap<NetworkId, Arc<Network>>,
     network_names: OrdMap<Arc<str>, NetworkId>,

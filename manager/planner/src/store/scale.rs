@@ -6,6 +6,7 @@
 //! never replaces one by hand; a decision counts only while the service has a scaling rule.
 
 use super::{ChangeSet, Store};
+use std::borrow::Cow;
 use std::sync::Arc;
 use wsw_api::automation::{Automation, Scale, ScaleRule};
 use wsw_api::feature::Feature;
@@ -31,7 +32,7 @@ impl Store {
         if is_stopped(&service.spec.annotations.labels) {
             return 0;
         }
-        let Some(rule) = self.scale_rule(&service.spec) else {
+        let Some(rule) = self.scale_rule(service) else {
             return replicas;
         };
         match self.scale(&service.id) {
@@ -51,7 +52,7 @@ impl Store {
     /// zero by hand does not sleep.
     pub fn is_asleep(&self, service: &Service) -> bool {
         let is_manual = self.scale(&service.id).is_some_and(|scale| scale.is_manual);
-        let has_rule = self.scale_rule(&service.spec).is_some();
+        let has_rule = self.scale_rule(service).is_some();
         !is_manual && has_rule && self.can_wake(service) && self.replicas(service) == 0
     }
 
@@ -72,14 +73,27 @@ impl Store {
             || self.is_routed(&service.spec)
     }
 
-    /// Scaling rule of a replicated service; none before every manager knows such rules.
-    pub fn scale_rule(&self, spec: &ServiceSpec) -> Option<ScaleRule> {
-        let is_replicated = matches!(spec.mode, ServiceMode::Replicated { .. });
-        if !is_replicated || !self.knows(Feature::Scaling) || is_stopped(&spec.annotations.labels) {
-            return None;
+    /// Returns what the labels of a service automate. Only a service that is not the stored one, such as
+    /// that of a write, is parsed.
+    pub(crate) fn automation(&self, service: &Service) -> Cow<'_, Automation> {
+        let stored = self.services.get(&service.id);
+        if !stored.is_some_and(|stored| std::ptr::eq(&**stored, service)) {
+            return Cow::Owned(Automation::of_stored(&service.spec.annotations.labels));
         }
-        // Earlier versions accepted any value of these labels.
-        Automation::parse(&spec.annotations.labels).ok()?.scale
+        let indexed = self.automations.get(&service.id);
+        indexed.map_or(Cow::Owned(Automation::NONE), |own| Cow::Borrowed(&**own))
+    }
+
+    /// Scaling rule of a replicated service; none before every manager knows such rules.
+    pub fn scale_rule(&self, service: &Service) -> Option<ScaleRule> {
+        let rule = self.automation(service).scale;
+        rule.filter(|_| self.can_scale(&service.spec))
+    }
+
+    pub(crate) fn can_scale(&self, spec: &ServiceSpec) -> bool {
+        matches!(spec.mode, ServiceMode::Replicated { .. })
+            && self.knows(Feature::Scaling)
+            && !is_stopped(&spec.annotations.labels)
     }
 
     pub(super) fn set_scale(

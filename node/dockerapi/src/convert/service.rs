@@ -49,7 +49,7 @@ pub fn read(spec: api::ServiceSpec) -> Result<ServiceSpec> {
 /// Returns the replicas of a specification without a number: one, or the minimum of a service that
 /// follows its load. Clients of Docker wait until this number runs.
 fn default_replicas(labels: &model::Map) -> u64 {
-    let automation = Automation::parse(labels).unwrap_or_default();
+    let automation = Automation::of_stored(labels);
     automation.scale.map_or(1, |rule| rule.min.max(1).into())
 }
 
@@ -327,7 +327,7 @@ pub fn object(store: &Store, service: &Service, defaults: bool, status: bool) ->
 
 /// Returns the replicas in force of a service that follows its load.
 fn scale_status(store: &Store, service: &Service) -> Option<api::ScaleStatus> {
-    store.scale_rule(&service.spec)?;
+    store.scale_rule(service)?;
     let decided = store.scale(&service.id);
     Some(api::ScaleStatus {
         replicas: Some(store.replicas(service)),

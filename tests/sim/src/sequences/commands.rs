@@ -257,7 +257,7 @@ impl Operator {
 
     /// Stands for a minute without requests.
     fn sleep(&mut self) -> Answer {
-        let service = self.service(|store, it| store.scale_rule(&it.spec).is_some())?;
+        let service = self.service(|store, it| store.scale_rule(it).is_some())?;
         let scale = Some(Scale {
             replicas: 0,
             since: now(),
