@@ -5,7 +5,9 @@
 //! one would have. However many backups were missed, one makes up for them.
 
 use super::emit::Piece;
+use super::loops::Input;
 use super::moves::{home_trouble, piece, put};
+use super::work::Work;
 use crate::backups::{self, Configured};
 use crate::{Mint, Store};
 use std::collections::BTreeMap;
@@ -121,7 +123,22 @@ pub(crate) fn request(
 }
 
 /// Begins the backups that are due, and marks those that are overdue.
-pub(super) fn pieces(view: &Store, now: Time, mint: &mut Mint<'_>) -> Vec<Piece> {
+pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
+    let Input {
+        view,
+        dirty,
+        scope,
+        now,
+    } = input;
+    let has_volumes = |id| {
+        view.service(id).is_none_or(|own| {
+            crate::volumes::Mounted::of_service(view, own).is_some()
+                && (backups::concern(view, own) || dirty.services.contains(id))
+        })
+    };
+    if !dirty.all && !scope.keys().any(has_volumes) {
+        return Vec::new();
+    }
     let (wall, all) = (view.by_wall_clock(now), backups::configured(view));
     // The volumes of one task begin in one entry.
     let mut tasks: BTreeMap<_, (Option<JobId>, Vec<Change>)> = BTreeMap::new();
@@ -163,11 +180,11 @@ pub(super) fn pieces(view: &Store, now: Time, mint: &mut Mint<'_>) -> Vec<Piece>
 }
 
 /// Next time at which [`pieces`] may have something to do for the volumes of a service.
-pub(super) fn next_turn(
-    view: &Store,
-    mounted: crate::volumes::Mounted<'_>,
-    now: Time,
-) -> Option<Time> {
+pub(super) fn next_check(work: &Work<'_>) -> Option<Time> {
+    let (view, now) = (work.view, work.now);
+    let mounted = work
+        .mounted
+        .filter(|_| backups::concern(view, work.service))?;
     let wall = view.by_wall_clock(now);
     let volumes = mounted
         .slots()

@@ -6,11 +6,12 @@
 //! used copies on several nodes, the volume stays one per node.
 
 use super::emit::Piece;
+use super::loops::Input;
 use super::work::{Op, Work};
 use crate::volumes::{self, Mounted};
 use crate::{Mint, Store, strays};
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::entry::Change;
 use wsw_api::feature::{Feature, announced};
@@ -28,11 +29,8 @@ pub(super) fn services(view: &Store) -> impl Iterator<Item = ServiceId> + '_ {
 
 /// Claims the volumes that tasks have used without a claim, and drops reservations without a task.
 /// `scope` has the services to check, each with some of its slots or none for all.
-pub(super) fn pieces(
-    view: &Store,
-    scope: &BTreeMap<ServiceId, Option<&BTreeSet<u32>>>,
-    mint: &mut Mint<'_>,
-) -> Vec<Piece> {
+pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
+    let Input { view, scope, .. } = input;
     let uses = LazyCell::new(|| volumes::uses(view));
     let mut changes = BTreeMap::new();
     let mut room = room(view);

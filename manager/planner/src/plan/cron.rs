@@ -9,15 +9,15 @@
 //! since cluster time never returns from a clock that was wrong. Each run and each note contains the
 //! time by that clock: cluster time does not reveal what it showed before it was set.
 
+use super::loops::Input;
 use super::nodes::Verdict;
 use super::work::Work;
 use super::{Piece, job};
-use crate::Store;
+use crate::{Mint, Store};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::{Change, Guard};
-use wsw_api::id::ServiceId;
 use wsw_api::object::{JobStatus, Service, UpdateState, UpdateStatus};
 use wsw_api::spec::ServiceMode;
 use wsw_api::task::{DesiredState, Task};
@@ -62,12 +62,12 @@ pub(crate) fn write(view: &Store, old: Option<&Arc<Service>>, service: &mut Serv
 }
 
 /// Returns the beginnings of all runs that are due, and the notes about skipped ones.
-pub(super) fn pieces<'a>(
-    view: &Store,
-    services: impl Iterator<Item = &'a ServiceId>,
-    now: Time,
-) -> Vec<Piece> {
-    services
+pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
+    let Input {
+        view, scope, now, ..
+    } = input;
+    scope
+        .keys()
         .filter_map(|id| piece(view, view.service(id)?, now))
         .collect()
 }
@@ -215,13 +215,14 @@ pub(super) fn is_scheduled(work: &Work<'_>) -> bool {
     work.job.is_some() && work.automation.schedule.is_some()
 }
 
-/// Schedules the check at the time of the next run.
-pub(super) fn wake(work: &mut Work<'_>) {
+/// Time of the next run.
+pub(super) fn wake(work: &Work<'_>) -> Option<Time> {
     let schedule = work.automation.schedule.as_ref();
-    let next = schedule.and_then(|schedule| next_run(work.view, schedule, work.service));
-    if let Some(at) = next.filter(|_| work.job.is_some()) {
-        work.wake_at(at);
-    }
+    next_run(
+        work.view,
+        schedule.filter(|_| work.job.is_some())?,
+        work.service,
+    )
 }
 
 /// True for a task of an earlier run that continues beside the current one. Only a placed task does:

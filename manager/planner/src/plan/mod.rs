@@ -3,7 +3,7 @@
 //! Owns: the order of the work (orchestrate, schedule, split into pieces) and the services that a
 //! dirty mark leads to.
 //! ```text
-//!   Dirty ─> scope ─> orchestrate each service (Work: ops, creates, waiting) ─> schedule ─> emit (pieces)
+//!   Dirty ─> scope ─> loops ─> orchestrate each service (Work: ops, creates, waiting) ─> schedule ─> emit (pieces)
 //! ```
 //! Invariants: reads state, never events; planning a settled state gives an empty plan; a slot has
 //! one runnable task outside a rollout or a move; a desired state never moves back; the same inputs
@@ -23,6 +23,7 @@ mod generic;
 mod global;
 mod history;
 mod job;
+mod loops;
 pub(crate) mod moves;
 mod networks;
 mod nodes;
@@ -198,34 +199,16 @@ impl Plan {
 /// Makes all decisions that `dirty` calls for.
 pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan {
     let slots = single_slots(view, dirty);
-    let mut scope: BTreeMap<ServiceId, Option<&BTreeSet<u32>>> =
-        slots.iter().map(|(id, slots)| (*id, Some(slots))).collect();
+    let mut scope: loops::Scope<'_> = slots.iter().map(|(id, slots)| (*id, Some(slots))).collect();
     scope.extend(whole(view, dirty).into_iter().map(|id| (id, None)));
-    // Runs come first: another change of their service in the same plan would count as later.
-    let mut first = cron::pieces(view, scope.keys(), now);
-    if first.is_empty() {
-        first.extend(networks::pieces(view));
-        first.extend(claims::pieces(view, &scope, mint));
-        first.extend(moves::pieces(view, now));
-        first.extend(moves::drain_pieces(view, &scope, now, mint));
-        // After the other changes of claims: both write whole ones.
-        let has_volumes = |id| {
-            view.service(id).is_none_or(|own| {
-                crate::volumes::Mounted::of_service(view, own).is_some_and(|_| {
-                    crate::backups::concern(view, own) || dirty.services.contains(id)
-                })
-            })
-        };
-        if first.is_empty() && (dirty.all || scope.keys().any(has_volumes)) {
-            first.extend(backups::pieces(view, now, mint));
-        }
-        if rollover::is_due(view) {
-            first.extend(rollover::pieces(view));
-        }
-    }
+    let input = loops::Input {
+        view,
+        dirty,
+        scope: &scope,
+        now,
+    };
+    let first = loops::changes(input, mint);
     if !first.is_empty() {
-        // The services are planned at once afterwards, with their new specs, claims and the networks'
-        // addresses: a rollback in the same plan would write the same service.
         return Plan {
             pieces: first,
             wakes: scope.into_keys().map(|id| (id, Some(now))).collect(),
@@ -365,20 +348,10 @@ fn orchestrate<'a>(
         } => job::reconcile(&mut work, max_concurrent, total_completions),
         ServiceMode::Global | ServiceMode::GlobalJob => global::reconcile(&mut work),
     }
-    if !service.pending_delete {
-        cron::wake(&mut work);
-        if let Some(at) = work
-            .mounted
-            .and_then(|mounted| moves::next_try(view, mounted, now))
-        {
-            work.wake_at(at);
-        }
-        let backed_up = work
-            .mounted
-            .filter(|_| crate::backups::concern(view, service));
-        if let Some(at) = backed_up.and_then(|mounted| backups::next_turn(view, mounted, now)) {
-            work.wake_at(at);
-        }
+    if !service.pending_delete
+        && let Some(at) = loops::wake(&work)
+    {
+        work.wake_at(at);
     }
     Some(work)
 }

@@ -6,7 +6,9 @@
 
 use super::emit::Piece;
 use super::filter::Pipeline;
+use super::loops::Input;
 use super::nodes::{Row, Table, takes_tasks};
+use super::work::Work;
 use crate::volumes::{self, Mounted, node_name};
 use crate::{Mint, Store, joins, strays};
 use std::cell::LazyCell;
@@ -254,7 +256,8 @@ pub(crate) fn cancel(view: &Store, claim: &VolumeClaim, now: Time) -> Vec<Change
 }
 
 /// Advances the moves in progress.
-pub(super) fn pieces(view: &Store, now: Time) -> Vec<Piece> {
+pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
+    let Input { view, now, .. } = input;
     let mut moves: BTreeMap<JobId, Vec<(&VolumeClaim, &Move)>> = BTreeMap::new();
     for claim in view.moving_volumes() {
         if let Some(moving) = &claim.moving {
@@ -371,12 +374,10 @@ fn retry_at(claim: &VolumeClaim) -> Option<Time> {
 }
 
 /// Begins the moves that drains call for. `scope` as in [`super::claims::pieces`].
-pub(super) fn drain_pieces(
-    view: &Store,
-    scope: &BTreeMap<ServiceId, Option<&BTreeSet<u32>>>,
-    now: Time,
-    mint: &mut Mint<'_>,
-) -> Vec<Piece> {
+pub(super) fn drain_pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
+    let Input {
+        view, scope, now, ..
+    } = input;
     let table = LazyCell::new(|| Table::new(view));
     let (mut pieces, mut seen) = (Vec::new(), BTreeSet::new());
     let mut incoming: BTreeMap<NodeId, u32> = BTreeMap::new();
@@ -429,7 +430,8 @@ pub(super) fn drain_pieces(
 }
 
 /// Time at which a drain tries a failed move of the service's volumes again.
-pub(super) fn next_try<'a>(view: &'a Store, mounted: Mounted<'a>, now: Time) -> Option<Time> {
+pub(super) fn next_try(work: &Work<'_>) -> Option<Time> {
+    let (view, mounted, now) = (work.view, work.mounted?, work.now);
     if !mounted.moves_on_drain() {
         return None;
     }

@@ -4,7 +4,8 @@
 //! the others.
 
 use super::Piece;
-use crate::Store;
+use super::loops::Input;
+use crate::Mint;
 use crate::subnets::allocate;
 use std::sync::Arc;
 use wsw_api::entry::{Change, Entry, Guard};
@@ -12,7 +13,7 @@ use wsw_api::feature::Feature;
 use wsw_api::network::Network;
 
 /// Returns the missing allocations, as far as they are possible.
-pub(super) fn pieces(view: &Store) -> Vec<Piece> {
+pub(super) fn pieces(Input { view, .. }: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
     let open: Vec<&Arc<Network>> = view.unallocated_networks().collect();
     if open.is_empty() || !view.knows(Feature::Networks) {
         return Vec::new();

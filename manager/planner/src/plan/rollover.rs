@@ -7,8 +7,9 @@
 //! Never: changes a job, because an update would run it again.
 
 use super::Piece;
-use crate::Store;
+use super::loops::Input;
 use crate::revision::{next_version, template};
+use crate::{Mint, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard};
@@ -25,8 +26,15 @@ pub(crate) fn is_due(view: &Store) -> bool {
     view.payload_rollovers().next().is_some()
 }
 
+pub(super) fn pieces(Input { view, .. }: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
+    match is_due(view) {
+        true => updates(view),
+        false => Vec::new(),
+    }
+}
+
 /// Returns the updates of all services, and then the end of the rollover.
-pub(super) fn pieces(view: &Store) -> Vec<Piece> {
+fn updates(view: &Store) -> Vec<Piece> {
     let mut newest = Newest::new();
     for payload in view.payload_rollovers() {
         let best = newest
@@ -148,7 +156,7 @@ mod tests {
 
     /// Applies the pieces, unless a plan has done so already.
     fn roll(world: &mut World) {
-        for piece in pieces(&world.store) {
+        for piece in updates(&world.store) {
             let entry = Entry {
                 time: world.now,
                 guards: piece.guards,
@@ -158,7 +166,7 @@ mod tests {
             assert!(crate::encoding::size(&entry) < MAX_ENTRY_BYTES);
             assert_eq!(world.commit(&entry), ApplyResult::Done);
         }
-        assert!(!is_due(&world.store) && pieces(&world.store).is_empty());
+        assert!(!is_due(&world.store) && updates(&world.store).is_empty());
         world.store.assert_consistent();
     }
 
