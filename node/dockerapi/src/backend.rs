@@ -15,9 +15,8 @@ use tokio::sync::watch;
 use wsw_api::control::{InitSpec, Rotation, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::event::{Event, Kind};
-use wsw_api::exec::{NO_PAUSE, NO_RESTART};
 use wsw_api::log_stream::LogSelector;
-use wsw_api::metrics::{Format, Page};
+use wsw_api::metrics::Format;
 use wsw_api::network::Bridge;
 use wsw_api::object::NodeDescription;
 use wsw_api::overlay::Attachment;
@@ -25,7 +24,7 @@ use wsw_api::peer_api::Purpose;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Availability, ClusterSpec, Platform};
 use wsw_api::usage::{NodeUsage, Usage};
-use wsw_api::{ClusterId, Error, LocalTask, NodeId, Result, TaskId, Time, log};
+use wsw_api::{ClusterId, LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_planner::Store;
 
 pub use crate::buildkit::{Body, Buildkit, RawStream, Request, Response};
@@ -173,62 +172,38 @@ pub trait Backend:
 {
     fn local(&self) -> LocalNode;
     /// Returns the id of this node while it is part of a swarm.
-    fn node_id(&self) -> Option<NodeId> {
-        self.local().swarm.node_id()
-    }
+    fn node_id(&self) -> Option<NodeId>;
     /// Returns the wall time.
     fn now(&self) -> Time;
     /// Returns the cluster's state, or moby's error for the reason why this node cannot provide it
     /// (`Class::Unavailable`).
     async fn view(&self) -> Result<Store>;
     /// Returns this node's copy of the cluster's state, which may be stale. Needs no leader.
-    async fn known(&self) -> Result<Store> {
-        self.view().await
-    }
+    async fn known(&self) -> Result<Store>;
     /// Watches the index of the last change that this node has applied to its copy of the cluster's
     /// state. Only managers have one.
-    fn applied(&self) -> Result<watch::Receiver<u64>> {
-        Err(Error::unavailable("This node is not a swarm manager."))
-    }
+    fn applied(&self) -> Result<watch::Receiver<u64>>;
     async fn write(&self, write: Write) -> Result<Outcome>;
     /// Returns the leading manager if this node knows it. In a swarm with one manager it is that
     /// manager.
-    async fn leader(&self) -> Option<NodeId> {
-        match self.local().swarm {
-            SwarmState::Manager { node, .. } => Some(node),
-            SwarmState::Inactive
-            | SwarmState::Locked
-            | SwarmState::Worker { .. }
-            | SwarmState::Error { .. } => None,
-        }
-    }
+    async fn leader(&self) -> Option<NodeId>;
     /// Returns the managers that do not respond.
-    async fn unreachable(&self) -> BTreeSet<NodeId> {
-        BTreeSet::new()
-    }
+    async fn unreachable(&self) -> BTreeSet<NodeId>;
     async fn swarm_init(&self, request: InitRequest) -> Result<NodeId>;
     async fn swarm_join(&self, request: JoinSwarm) -> Result<()>;
     /// Returns a backup of the swarm's state.
-    async fn swarm_backup(&self) -> Result<bytes::Bytes> {
-        Err(Error::unavailable("This node is not a swarm manager."))
-    }
+    async fn swarm_backup(&self) -> Result<bytes::Bytes>;
     /// Makes this node the only manager of a backup's swarm.
-    async fn swarm_restore(&self, _request: RestoreRequest) -> Result<NodeId> {
-        Err(Error::unimplemented("this node restores no backups"))
-    }
+    async fn swarm_restore(&self, request: RestoreRequest) -> Result<NodeId>;
     /// Does the same from the swarm's repository, with its images. Dropping the stream cancels it until the
     /// swarm begins.
     async fn swarm_recover(
         &self,
-        _: RestoreRequest,
-        _: RecoverRequest,
-    ) -> Result<crate::image_store::ProgressStream> {
-        Err(Error::unimplemented("this node restores no backups"))
-    }
+        request: RestoreRequest,
+        from: RecoverRequest,
+    ) -> Result<crate::image_store::ProgressStream>;
     /// Sends a test message to a receiver of alerts, and returns its status.
-    async fn alert_test(&self, _receiver: &str) -> Result<String> {
-        Err(Error::unavailable("This node is not a swarm manager."))
-    }
+    async fn alert_test(&self, receiver: &str) -> Result<String>;
     /// Unlocks the swarm with the key as entered by the user.
     async fn swarm_unlock(&self, key: &str) -> Result<()>;
     async fn swarm_leave(&self, force: bool) -> Result<()>;
@@ -246,48 +221,27 @@ pub trait Backend:
     fn task_ids(&self, range: RangeInclusive<TaskId>) -> Vec<TaskId>;
     /// Returns a task's addresses in the node's network; none when it does not run or has no
     /// address.
-    fn task_sandbox(&self, _id: TaskId) -> Option<Sandbox> {
-        None
-    }
+    fn task_sandbox(&self, id: TaskId) -> Option<Sandbox>;
     /// Returns the overlay networks of a running task, with its addresses. A WebAssembly task has
     /// these, but no interfaces.
-    fn task_networks(&self, _id: TaskId) -> Vec<Attachment> {
-        Vec::new()
-    }
+    fn task_networks(&self, id: TaskId) -> Vec<Attachment>;
     /// Returns the default options of new networks with this driver.
-    fn network_options(&self, _driver: &str) -> wsw_engine_types::Map {
-        Default::default()
-    }
+    fn network_options(&self, driver: &str) -> wsw_engine_types::Map;
     /// Returns the node's own network for containers, once it exists.
-    fn bridge(&self) -> Option<Bridge> {
-        None
-    }
+    fn bridge(&self) -> Option<Bridge>;
     /// Returns the server for BuildKit's protocol.
-    async fn buildkit(&self) -> Result<Arc<dyn Buildkit>> {
-        Err(Error::unimplemented(
-            "this node builds no images; load them with docker load",
-        ))
-    }
+    async fn buildkit(&self) -> Result<Arc<dyn Buildkit>>;
     /// Sends a signal to a task. If the task exits, its service treats that as an exit of its own
     /// and applies the restart policy.
     async fn task_kill(&self, id: TaskId, signal: u32) -> Result<()>;
     /// Freezes or resumes the processes of a running task. A conflict contains only the state ("is
     /// already paused"); the caller names the container.
-    async fn task_pause(&self, _id: TaskId, _paused: bool) -> Result<()> {
-        Err(Error::unimplemented(NO_PAUSE))
-    }
+    async fn task_pause(&self, id: TaskId, paused: bool) -> Result<()>;
     /// Stops a task's process with a signal and starts it again as the same task. Without a grace
     /// period it waits for the exit as long as necessary.
-    async fn task_restart(
-        &self,
-        _id: TaskId,
-        _signal: u32,
-        _grace: Option<Duration>,
-    ) -> Result<()> {
-        Err(Error::unimplemented(NO_RESTART))
-    }
+    async fn task_restart(&self, id: TaskId, signal: u32, grace: Option<Duration>) -> Result<()>;
     /// Emits the event of a task that exited because a user stopped it.
-    fn task_stopped(&self, _id: TaskId) {}
+    fn task_stopped(&self, id: TaskId);
     /// Returns the resource usage of a running task.
     async fn task_usage(&self, id: TaskId) -> Result<Usage>;
     /// Waits for the condition and returns the last known state of the task; none when this node
@@ -297,43 +251,25 @@ pub trait Backend:
     /// It remains in its service's history.
     async fn task_remove(&self, id: TaskId, volumes: bool) -> Result<()>;
     /// Returns the user and parent of a process of this node, if available.
-    fn process(&self, _pid: u32) -> Option<(u32, u32)> {
-        None
-    }
+    fn process(&self, pid: u32) -> Option<(u32, u32)>;
     /// Returns the builder of this node.
-    async fn builder(&self) -> Result<Arc<wsw_builder::Builder>> {
-        Err(Error::unimplemented(
-            "this node builds no images; load them with docker load",
-        ))
-    }
+    async fn builder(&self) -> Result<Arc<wsw_builder::Builder>>;
     /// Opens a connection to the API of another node; without one, to that of any manager.
-    async fn open_peer(&self, _node: Option<NodeId>, _purpose: Purpose) -> Result<RawStream> {
-        Err(Error::unavailable("this node reaches no others"))
-    }
+    async fn open_peer(&self, node: Option<NodeId>, purpose: Purpose) -> Result<RawStream>;
     /// Connects to a TCP port of a running task.
-    async fn task_connect(&self, _id: TaskId, _port: u16) -> Result<RawStream> {
-        Err(Error::unimplemented("this node forwards no ports"))
-    }
+    async fn task_connect(&self, id: TaskId, port: u16) -> Result<RawStream>;
     /// Measures what this node uses, with the tasks and the last hour of one service.
-    async fn usage(&self, _service: Option<&str>) -> Result<NodeUsage> {
-        Ok(NodeUsage::default())
-    }
+    async fn usage(&self, service: Option<&str>) -> Result<NodeUsage>;
     /// Emits the event of a completed prune.
     fn pruned(&self, kind: Kind, reclaimed: u64);
     /// Returns the metrics of this node as text.
-    async fn metrics(&self, format: Format) -> String {
-        Page::new(format).finish()
-    }
+    async fn metrics(&self, format: Format) -> String;
     /// Returns the problems besides those in the node's description. With `probe` it tests the
     /// network first.
-    async fn warnings(&self, _probe: bool) -> Vec<String> {
-        Vec::new()
-    }
+    async fn warnings(&self, probe: bool) -> Vec<String>;
     /// Returns the reason why this node cannot do its work in the swarm; none if it can, or is in no
     /// swarm.
-    fn obstacle(&self) -> Option<&'static str> {
-        None
-    }
+    fn obstacle(&self) -> Option<&'static str>;
     /// Returns the total CPU time of all CPUs since the machine started, including idle
     /// time, in nanoseconds.
     fn machine_nanos(&self) -> u64;

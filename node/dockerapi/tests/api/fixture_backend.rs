@@ -4,6 +4,7 @@ use super::{Fixture, NO_LEADER, NODE, NOW, SESSION, buildkit, containers, networ
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -13,20 +14,24 @@ use tokio::sync::watch;
 use wsw_api::control::{Rotation, Write};
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::event::{Event, Kind};
+use wsw_api::exec::NO_PAUSE;
 use wsw_api::files::{NO_FILES, PathStat};
 use wsw_api::log::{self, Line, Stream};
 use wsw_api::log_stream::LogSelector;
+use wsw_api::metrics::{Format, Page};
 use wsw_api::network::Bridge;
 use wsw_api::object::NodeDescription;
 use wsw_api::overlay::Attachment;
+use wsw_api::peer_api::Purpose;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{ClusterSpec, Platform};
-use wsw_api::usage::{Traffic, Usage};
+use wsw_api::usage::{NodeUsage, Traffic, Usage};
 use wsw_api::{ClusterId, Error, LocalTask, NodeId, Result, TaskId, TaskState, TaskStatus, Time};
 use wsw_dockerapi::backend::{
     Backend, Buildkit, ContainerStore, FileStore, InitRequest, JoinSwarm, LocalNode, LogStream,
-    SwarmState, WaitCondition,
+    RawStream, RecoverRequest, RestoreRequest, SwarmState, WaitCondition,
 };
+use wsw_dockerapi::image_store::ProgressStream;
 use wsw_planner::Store;
 
 /// moby's error.
@@ -345,6 +350,84 @@ impl Backend for Fixture {
         let event = wsw_dockerapi::prune_event((self.clock)(), kind, reclaimed);
         self.state.lock().past.push(event.clone());
         let _ = self.events.send(event);
+    }
+
+    fn node_id(&self) -> Option<NodeId> {
+        self.local().swarm.node_id()
+    }
+
+    async fn leader(&self) -> Option<NodeId> {
+        match self.local().swarm {
+            SwarmState::Manager { node, .. } => Some(node),
+            SwarmState::Inactive
+            | SwarmState::Locked
+            | SwarmState::Worker { .. }
+            | SwarmState::Error { .. } => None,
+        }
+    }
+
+    async fn unreachable(&self) -> BTreeSet<NodeId> {
+        BTreeSet::new()
+    }
+
+    async fn swarm_backup(&self) -> Result<bytes::Bytes> {
+        Err(Error::unavailable("This node is not a swarm manager."))
+    }
+
+    async fn swarm_restore(&self, _request: RestoreRequest) -> Result<NodeId> {
+        Err(Error::unimplemented("this node restores no backups"))
+    }
+
+    async fn swarm_recover(&self, _: RestoreRequest, _: RecoverRequest) -> Result<ProgressStream> {
+        Err(Error::unimplemented("this node restores no backups"))
+    }
+
+    async fn alert_test(&self, _receiver: &str) -> Result<String> {
+        Err(Error::unavailable("This node is not a swarm manager."))
+    }
+
+    fn network_options(&self, _driver: &str) -> wsw_engine_types::Map {
+        Default::default()
+    }
+
+    async fn task_pause(&self, _id: TaskId, _paused: bool) -> Result<()> {
+        Err(Error::unimplemented(NO_PAUSE))
+    }
+
+    fn task_stopped(&self, _id: TaskId) {}
+
+    fn process(&self, _pid: u32) -> Option<(u32, u32)> {
+        None
+    }
+
+    async fn builder(&self) -> Result<Arc<wsw_builder::Builder>> {
+        Err(Error::unimplemented(
+            "this node builds no images; load them with docker load",
+        ))
+    }
+
+    async fn open_peer(&self, _node: Option<NodeId>, _purpose: Purpose) -> Result<RawStream> {
+        Err(Error::unavailable("this node reaches no others"))
+    }
+
+    async fn task_connect(&self, _id: TaskId, _port: u16) -> Result<RawStream> {
+        Err(Error::unimplemented("this node forwards no ports"))
+    }
+
+    async fn usage(&self, _service: Option<&str>) -> Result<NodeUsage> {
+        Ok(NodeUsage::default())
+    }
+
+    async fn metrics(&self, format: Format) -> String {
+        Page::new(format).finish()
+    }
+
+    async fn warnings(&self, _probe: bool) -> Vec<String> {
+        Vec::new()
+    }
+
+    fn obstacle(&self) -> Option<&'static str> {
+        None
     }
 
     fn machine_nanos(&self) -> u64 {
