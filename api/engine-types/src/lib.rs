@@ -113,6 +113,69 @@ macro_rules! model {
 }
 pub(crate) use model;
 
+/// Declares enums that are texts in JSON. The variant `Other` keeps a text of a later version.
+macro_rules! words {
+    ($($(#[$doc:meta])* $name:ident { $($variant:ident = $word:literal),* $(,)? })*) => {$(
+        $(#[$doc])*
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub enum $name {
+            $($variant,)*
+            Other(String),
+        }
+
+        impl $name {
+            pub fn as_str(&self) -> &str {
+                match self {
+                    $(Self::$variant => $word,)*
+                    Self::Other(text) => text,
+                }
+            }
+        }
+
+        impl From<&str> for $name {
+            fn from(text: &str) -> Self {
+                match text {
+                    $($word => Self::$variant,)*
+                    _ => Self::Other(text.to_owned()),
+                }
+            }
+        }
+
+        impl Default for $name {
+            fn default() -> Self {
+                Self::Other(String::new())
+            }
+        }
+
+        impl serde::Serialize for $name {
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.serialize_str(self.as_str())
+            }
+        }
+
+        impl $crate::Decode for $name {
+            fn try_decode(value: serde_json::Value) -> Option<Self> {
+                value.as_str().map(Self::from)
+            }
+        }
+
+        impl $crate::Field for $name {
+            type Ref<'a> = &'a Self;
+            fn view(&self) -> &Self {
+                self
+            }
+            fn zero<'a>() -> Self::Ref<'a> {
+                const { &Self::Other(String::new()) }
+            }
+        }
+
+        impl $crate::schema::GoType for $name {
+            const TYPE: &'static $crate::schema::Type = &$crate::schema::Type::Text;
+        }
+    )*};
+}
+pub(crate) use words;
+
 /// Field that wsw has no values for: always `null` or an empty list.
 pub type Nothing = Option<Vec<String>>;
 

@@ -3,7 +3,29 @@
 use super::network::NetworkCreate;
 use super::payload::SecretSpec;
 use super::service::ServiceSpec;
-use super::{model, whole};
+use super::{model, whole, words};
+
+words! {
+    /// What a release does with a service, network, secret or config.
+    Action { Create = "create", Update = "update", Remove = "remove", None = "none" }
+    /// What becomes of a volume or path. `Shared` files are on a server or device.
+    Fate { Kept = "kept", New = "new", PerNode = "per-node", Shared = "shared", Left = "left" }
+    ReleaseState {
+        Deploying = "deploying",
+        Complete = "complete",
+        RollingBack = "rolling back",
+        RolledBack = "rolled back",
+        Paused = "paused",
+    }
+    /// State of one service in a release. The others are only shown.
+    ServiceState {
+        Unchanged = "unchanged",
+        Up = "up",
+        Done = "done",
+        Removed = "removed",
+        Restored = "restored",
+    }
+}
 
 model! {
     /// Body of `POST /wsw/stacks/{name}/releases`: a whole stack, or the number of a release to restore.
@@ -44,21 +66,19 @@ whole! {
         data: Vec<PlannedData> = "Data",
         warnings: Vec<String> = "Warnings",
     }
-    /// `Kind` is `volume` or `path`; `Fate` is `kept`, `new`, `per-node`, `shared` or `left`. `Node` is
-    /// empty while none is chosen.
+    /// `Kind` is `volume` or `path`. `Node` is empty while none is chosen.
     PlannedData {
         kind: String = "Kind",
         name: String = "Name",
-        fate: String = "Fate",
+        fate: Fate = "Fate",
         node: String = "Node",
         node_id: String = "NodeID",
         size: Option<u64> = "Size",
     }
-    /// `Action` is `create`, `update`, `remove` or `none`.
     PlannedChange {
         kind: String = "Kind",
         name: String = "Name",
-        action: String = "Action",
+        action: Action = "Action",
         details: Vec<String> = "Details",
     }
     /// Item of `GET /wsw/stacks/{name}/releases`.
@@ -66,7 +86,7 @@ whole! {
         stack: String = "Stack",
         since: String = "Since",
         number: u64 = "Number",
-        state: String = "State",
+        state: ReleaseState = "State",
         created_at: String = "CreatedAt",
         user: String = "User",
         commit: String = "Commit",
@@ -79,7 +99,7 @@ whole! {
     /// `Job` is true for a job that the release has run.
     ServiceProgress {
         name: String = "Name",
-        state: String = "State",
+        state: ServiceState = "State",
         detail: String = "Detail",
         job: bool = "Job",
     }

@@ -9,7 +9,13 @@ use std::{
 
 use wsw_api::volume::transfer::{PROJECT_DIGEST, PROJECT_PATH};
 use wsw_archive::mirror::ONE_FILE;
-use wsw_engine_types::{Map, node::Node, release::ReleasePlan, service::Service, volume::Volume};
+use wsw_engine_types::{
+    Map,
+    node::Node,
+    release::{Fate, ReleasePlan},
+    service::Service,
+    volume::Volume,
+};
 
 use super::translate::{Earlier, ProjectPath};
 use crate::{
@@ -94,12 +100,12 @@ pub(super) async fn survey<'a>(
     for path in paths.iter().filter(|it| exists(&it.local)) {
         let (field, name, volume) = (&path.field, &path.name, &path.volume);
         let lines = plan.data.iter().filter(|it| it.name == *volume);
-        let Some(line) = lines.min_by_key(|it| it.fate == "left") else {
+        let Some(line) = lines.min_by_key(|it| it.fate == Fate::Left) else {
             continue;
         };
         let (mut nodes, mut digests) = (Vec::new(), BTreeSet::new());
-        let homes = match line.fate.as_str() {
-            "per-node" => {
+        let homes = match &line.fate {
+            Fate::PerNode => {
                 warnings.push(format!(
                     "{field}: each node has its own copy of {name}; on a node that joins later it starts empty"
                 ));
@@ -109,14 +115,14 @@ pub(super) async fn survey<'a>(
         };
         for node in homes {
             let labels = labels(session, volume, &node).await;
-            match (line.fate.as_str(), labels.map(|mut it| it.remove(PROJECT_DIGEST))) {
+            match (&line.fate, labels.map(|mut it| it.remove(PROJECT_DIGEST))) {
                 // Its tasks may have removed all files since it was filled.
                 (_, Ok(Some(digest))) => drop(digests.insert(Some(digest))),
-                ("per-node", Err(Error::Daemon { status: 409, .. })) => warnings.push(format!(
+                (Fate::PerNode, Err(Error::Daemon { status: 409, .. })) => warnings.push(format!(
                     "{field}: {name} STARTS EMPTY on all nodes but the home of volume {volume}; to fill it there, run `wsw volume release {volume}` first"
                 )),
-                ("new", _) => nodes.push(node),
-                ("per-node", Err(error)) if error.is_not_found() => nodes.push(node),
+                (Fate::New, _) => nodes.push(node),
+                (Fate::PerNode, Err(error)) if error.is_not_found() => nodes.push(node),
                 (_, Ok(digest)) => drop(digests.insert(digest)),
                 (_, Err(error)) => warnings.push(format!(
                     "{field}: {name} cannot be compared with volume {volume}: {error}"

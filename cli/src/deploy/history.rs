@@ -1,7 +1,7 @@
 //! `stack history` and `stack rollback`.
 
 use http::Method;
-use wsw_engine_types::release::{ReleaseRequest, ReleaseSummary};
+use wsw_engine_types::release::{ReleaseRequest, ReleaseState, ReleaseSummary, ServiceState};
 
 use super::{plan, release};
 use crate::{
@@ -71,7 +71,10 @@ async fn releases(session: &Session, stack: &str) -> Result<Vec<ReleaseSummary>,
 
 fn row(stack: &str, release: &ReleaseSummary) -> Val {
     let name = |service| Namespace(stack).descope(service);
-    let changed = release.services.iter().filter(|it| it.state != "unchanged");
+    let changed = release
+        .services
+        .iter()
+        .filter(|it| it.state != ServiceState::Unchanged);
     let changed = match changed.map(|it| name(&it.name)).collect::<Vec<_>>() {
         names if names.len() > MOST_NAMES => format!("{} services", names.len()),
         names => names.join(", "),
@@ -89,7 +92,7 @@ fn row(stack: &str, release: &ReleaseSummary) -> Val {
         ("CreatedSince", format!("{age} ago")),
         ("Note", note),
         ("Number", release.number.to_string()),
-        ("State", release.state.clone()),
+        ("State", release.state.as_str().to_owned()),
         ("User", release.user.clone()),
     ];
     Val::row(
@@ -118,7 +121,7 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
     let number = match (matches.args.get(1), all.last()) {
         (Some(given), _) => values::parse_decimal(given)
             .map_err(|_| Error::Plain(format!("{given:?} is not the number of a release")))?,
-        (None, Some(last)) if last.state == "deploying" => {
+        (None, Some(last)) if last.state == ReleaseState::Deploying => {
             return cancel(&session, stack, last.number, &matches).await;
         }
         (None, _) => previous(&all).ok_or_else(|| {
@@ -152,12 +155,13 @@ fn previous(all: &[ReleaseSummary]) -> Option<u64> {
     let mut effective = all
         .iter()
         .rev()
-        .filter(|it| matches!(it.state.as_str(), "complete" | "paused"));
+        .filter(|it| matches!(it.state, ReleaseState::Complete | ReleaseState::Paused));
     let current = effective.next()?;
     // A second rollback goes further back, and does not undo the first.
-    let origin = Some(current.restores).filter(|it| *it > 0 && current.state == "complete");
+    let origin =
+        Some(current.restores).filter(|it| *it > 0 && current.state == ReleaseState::Complete);
     let is_earlier = |it: &&ReleaseSummary| {
-        it.state == "complete" && it.number < origin.unwrap_or(current.number)
+        it.state == ReleaseState::Complete && it.number < origin.unwrap_or(current.number)
     };
     effective.find(is_earlier).map(|it| it.number)
 }
@@ -178,8 +182,8 @@ async fn cancel(
         .await?;
     let (release, logs) = release::follow(session, stack, number).await?;
     let outcome = release::failure(stack, &release, &logs);
-    match release.state.as_str() {
-        "rolled back" => output::line(&outcome),
+    match release.state {
+        ReleaseState::RolledBack => output::line(&outcome),
         _ => Err(Error::Plain(outcome)),
     }
 }

@@ -1,6 +1,6 @@
 //! The plan of a release as text: its changes, and what becomes of its data.
 
-use wsw_engine_types::release::{PlannedChange, PlannedData, ReleasePlan};
+use wsw_engine_types::release::{Action, Fate, PlannedChange, PlannedData, ReleasePlan};
 
 use crate::{
     compose::convert::Namespace,
@@ -20,10 +20,10 @@ pub(super) fn describe(stack: &str, plan: &ReleasePlan) -> String {
 }
 
 fn change(stack: &str, change: &PlannedChange) -> String {
-    let (sign, word) = match change.action.as_str() {
-        "create" => ('+', "new"),
-        "update" => ('~', "changed"),
-        "remove" => ('-', "removed"),
+    let (sign, word) = match change.action {
+        Action::Create => ('+', "new"),
+        Action::Update => ('~', "changed"),
+        Action::Remove => ('-', "removed"),
         _ => (' ', "unchanged"),
     };
     let kind = Some(&change.kind)
@@ -39,13 +39,13 @@ fn change(stack: &str, change: &PlannedChange) -> String {
 }
 
 fn data(stack: &str, data: &PlannedData) -> String {
-    let (sign, fate) = match data.fate.as_str() {
-        "kept" => (' ', "kept"),
-        "new" => ('!', "STARTS EMPTY"),
-        "left" => ('-', "left behind"),
-        "per-node" => (' ', "one on each node"),
-        "shared" => (' ', "on a server or device"),
-        other => (' ', other),
+    let (sign, fate) = match &data.fate {
+        Fate::Kept => (' ', "kept"),
+        Fate::New => ('!', "STARTS EMPTY"),
+        Fate::Left => ('-', "left behind"),
+        Fate::PerNode => (' ', "one on each node"),
+        Fate::Shared => (' ', "on a server or device"),
+        Fate::Other(text) => (' ', text.as_str()),
     };
     let node = Some(&data.node).filter(|it| !it.is_empty());
     let node = node.map(|it| format!(" on {it}")).unwrap_or_default();
@@ -67,12 +67,12 @@ fn name(stack: &str, data: &PlannedData) -> String {
 /// Returns the warning of a stack that runs already and gets empty data or leaves some behind, as after
 /// a mistyped name.
 pub(super) fn data_warning(stack: &str, plan: &ReleasePlan) -> Option<String> {
-    let with = |fate: &str| {
+    let with = |fate: Fate| {
         let all = plan.data.iter().filter(|it| it.fate == fate);
         all.map(|it| name(stack, it)).collect::<Vec<_>>().join(", ")
     };
-    let (new, left) = (with("new"), with("left"));
-    let runs = (plan.changes.iter()).any(|it| it.kind == "service" && it.action != "create");
+    let (new, left) = (with(Fate::New), with(Fate::Left));
+    let runs = (plan.changes.iter()).any(|it| it.kind == "service" && it.action != Action::Create);
     let parts = [("starts empty", new), ("left behind with its files", left)];
     let parts = parts.iter().filter(|(_, names)| !names.is_empty());
     let parts: Vec<String> = parts
@@ -100,7 +100,7 @@ mod tests {
             changes: vec![PlannedChange {
                 kind: "service".into(),
                 name: "shop_db".into(),
-                action: "update".into(),
+                action: Action::Update,
                 details: vec!["volumes".into(), "restarts with a pause".into()],
             }],
             data: vec![
@@ -119,7 +119,7 @@ mod tests {
         assert_eq!(describe("shop", &plan), shown);
         let warning = "starts empty: volume row; left behind with its files: volume rows";
         assert_eq!(data_warning("shop", &plan).as_deref(), Some(warning));
-        plan.changes[0].action = "create".into();
+        plan.changes[0].action = Action::Create;
         assert_eq!(data_warning("shop", &plan), None);
     }
 }

@@ -9,7 +9,9 @@ use std::{
 
 use http::Method;
 use wsw_engine_types::{
-    release::{ReleasePlan, ReleaseRequest, ReleaseSummary},
+    release::{
+        Action, Fate, ReleasePlan, ReleaseRequest, ReleaseState, ReleaseSummary, ServiceState,
+    },
     task::Task,
 };
 
@@ -73,14 +75,15 @@ pub(super) async fn run(
     let (fills, warnings) = fill::survey(session, &paths, &plan).await?;
     for line in &mut plan.data {
         let fill = fills.iter().find(|it| it.path.volume == line.name);
-        if let Some(Fill { path, contents, .. }) = fill.filter(|_| line.fate != "left") {
-            line.fate = format!("filled from {}", path.name);
+        if let Some(Fill { path, contents, .. }) = fill.filter(|_| line.fate != Fate::Left) {
+            line.fate = Fate::Other(format!("filled from {}", path.name));
             line.size = Some(contents.bytes);
         }
     }
     output::print(&plan::describe(stack, &plan))?;
-    let is_new =
-        |name: &String| (plan.changes.iter()).any(|it| it.name == *name && it.action == "create");
+    let is_new = |name: &String| {
+        (plan.changes.iter()).any(|it| it.name == *name && it.action == Action::Create)
+    };
     let notes: BTreeSet<_> = notes
         .into_iter()
         .filter(|it| is_new(&it.0))
@@ -114,8 +117,8 @@ pub(super) async fn run(
         return output::line("Nothing to change.");
     }
     let (release, logs) = follow(session, stack, plan.number).await?;
-    match release.state.as_str() {
-        "complete" => output::line(&format!(
+    match release.state {
+        ReleaseState::Complete => output::line(&format!(
             "Release {} of {stack} is complete.",
             release.number
         )),
@@ -187,7 +190,10 @@ pub(super) async fn follow(
         progress(stack, &release)
             .into_iter()
             .try_for_each(|line| display.show(line))?;
-        if !matches!(release.state.as_str(), "deploying" | "rolling back") {
+        if !matches!(
+            release.state,
+            ReleaseState::Deploying | ReleaseState::RollingBack
+        ) {
             return Ok((release, logs.unwrap_or_default()));
         }
         tokio::time::sleep(pause).await;
@@ -198,21 +204,27 @@ fn progress(stack: &str, release: &ReleaseSummary) -> Vec<Line> {
     let changed: Vec<_> = release
         .services
         .iter()
-        .filter(|it| it.state != "unchanged")
+        .filter(|it| it.state != ServiceState::Unchanged)
         .collect();
     if changed.len() > MOST_LINES {
-        let done = changed
-            .iter()
-            .filter(|it| matches!(it.state.as_str(), "up" | "done" | "removed" | "restored"));
+        let done = changed.iter().filter(|it| {
+            matches!(
+                it.state,
+                ServiceState::Up
+                    | ServiceState::Done
+                    | ServiceState::Removed
+                    | ServiceState::Restored
+            )
+        });
         return vec![Line::action(
-            &release.state,
+            release.state.as_str(),
             format!("{} of {} services", done.count(), changed.len()),
         )];
     }
     let lines = changed.into_iter().map(|service| {
         let action = match service.detail.as_str() {
-            "" => service.state.clone(),
-            detail => format!("{} ({})", service.state, plain(detail)),
+            "" => service.state.as_str().to_owned(),
+            detail => format!("{} ({})", service.state.as_str(), plain(detail)),
         };
         Line::action(Namespace(stack).descope(&service.name), action)
     });
@@ -248,8 +260,8 @@ pub(super) fn failure(stack: &str, release: &ReleaseSummary, logs: &[String]) ->
         service => format!("{service} failed: {}", plain(&release.error)),
     }];
     lines.extend(logs.iter().map(|line| format!("  | {line}")));
-    lines.push(match release.state.as_str() {
-        "paused" => format!(
+    lines.push(match release.state {
+        ReleaseState::Paused => format!(
             "Release {} of {stack} is paused; some services may be new and others old. Deploy again, or run wsw stack rollback {stack}",
             release.number
         ),

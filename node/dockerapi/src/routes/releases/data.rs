@@ -233,7 +233,7 @@ pub(super) fn write(view: &Store, line: &Line) -> PlannedData {
     PlannedData {
         kind: kind.to_owned(),
         name: line.data.name().to_owned(),
-        fate: line.fate.as_str().to_owned(),
+        fate: line.fate.as_str().into(),
         node: line
             .node
             .map(|node| volumes::node_name(view, &node))

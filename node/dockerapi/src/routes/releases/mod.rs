@@ -65,7 +65,7 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
         let is_job = part.spec.as_ref().is_some_and(|spec| spec.mode.is_job());
         ServiceProgress {
             name: part.name.clone(),
-            state: state.to_owned(),
+            state: state.into(),
             detail: handovers.remove(&part.name).unwrap_or(detail),
             job: is_job && is_written && head.restores.is_none(),
         }
@@ -74,7 +74,7 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
         stack: head.stack.clone(),
         since: rfc3339(head.since),
         number: head.number,
-        state: head.state.as_str().to_owned(),
+        state: head.state.as_str().into(),
         created_at: rfc3339(head.created_at),
         user: head.user.clone(),
         commit: head.commit.clone(),

@@ -21,7 +21,7 @@ use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::transfer::PROJECT_PATH;
 use wsw_api::{Error, PayloadId};
 use wsw_engine_types::release::{
-    PlannedChange, PlannedData, ReleasePlan, ReleaseRequest, ReleasedService,
+    Action, PlannedChange, PlannedData, ReleasePlan, ReleaseRequest, ReleasedService,
 };
 use wsw_planner::release::data::{self as kept, Hints, Survey};
 use wsw_planner::{Store, release};
@@ -125,8 +125,8 @@ impl Trial {
         let mut changes = self.changes.iter_mut();
         if let Some(change) = changes.find(|it| it.kind == "service" && it.name == service) {
             change.details.push(detail);
-            if change.action == "none" {
-                "update".clone_into(&mut change.action);
+            if change.action == Action::None {
+                change.action = Action::Update;
             }
         }
     }
@@ -235,11 +235,11 @@ impl Trial {
         Ok(())
     }
 
-    fn note(&mut self, kind: &str, name: &str, action: &str, details: Vec<String>) {
+    fn note(&mut self, kind: &str, name: &str, action: Action, details: Vec<String>) {
         self.changes.push(PlannedChange {
             kind: kind.to_owned(),
             name: name.to_owned(),
-            action: action.to_owned(),
+            action,
             details,
         });
     }
@@ -280,12 +280,12 @@ impl Trial {
         if same(copy).is_none() {
             let spec = Box::new(spec.clone());
             let (action, write) = match copy.payload_by_name(kind, &name) {
-                None => ("create", Write::CreatePayload { kind, spec }),
+                None => (Action::Create, Write::CreatePayload { kind, spec }),
                 Some(_) if spec.data.reveal().is_empty() => {
                     return Err(ApiError::invalid("it is empty"));
                 }
                 Some(old) => (
-                    "update",
+                    Action::Update,
                     Write::UpdatePayload {
                         id: old.id,
                         version: old.meta.version,
@@ -354,28 +354,28 @@ impl Trial {
             changed_settings::check(&spec.task, current.map(|it| &it.task))?;
         }
         let (action, details) = match (current, &spec) {
-            (_, None) => ("remove", Vec::new()),
-            (None, Some(_)) => ("create", Vec::new()),
+            (_, None) => (Action::Remove, Vec::new()),
+            (None, Some(_)) => (Action::Create, Vec::new()),
             (Some(old), Some(new)) => match release::difference(old, new) {
-                details if details.is_empty() => ("none", details),
+                details if details.is_empty() => (Action::None, details),
                 mut details => {
                     details.extend(
                         release::pauses(old, new).then(|| "restarts with a pause".to_owned()),
                     );
-                    ("update", details)
+                    (Action::Update, details)
                 }
             },
+        };
+        let step = match action {
+            Action::None => Step::Unchanged,
+            _ => Step::Waiting,
         };
         self.note("service", &name, action, details);
         self.parts.push(Arc::new(Part {
             name,
             spec: spec.map(Arc::new),
             auth,
-            step: if action == "none" {
-                Step::Unchanged
-            } else {
-                Step::Waiting
-            },
+            step,
             before: None,
             is_replaced: false,
         }));
@@ -407,7 +407,7 @@ impl Trial {
             })
             .collect();
         let said = format!("{number} {:?} {data:?} {:?}", self.changes, self.seen(view));
-        let has_changes = self.changes.iter().any(|it| it.action != "none");
+        let has_changes = self.changes.iter().any(|it| it.action != Action::None);
         ReleasePlan {
             number: if has_changes { number } else { 0 },
             token: hex::encode(Sha256::digest(said)),

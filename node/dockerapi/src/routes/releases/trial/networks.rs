@@ -8,6 +8,7 @@ use crate::routes::networks;
 use wsw_api::control::Write;
 use wsw_api::network::{NetworkScope, NetworkSpec};
 use wsw_engine_types::network::NetworkCreate;
+use wsw_engine_types::release::Action;
 use wsw_engine_types::release::ReleaseRequest;
 use wsw_engine_types::service::ServiceSpec;
 use wsw_planner::{Store, release};
@@ -65,7 +66,7 @@ impl Trial {
                 true => "replaced".to_owned(),
                 false => format!("replaces {old}"),
             };
-            self.note("network", &new, "update", vec![detail]);
+            self.note("network", &new, Action::Update, vec![detail]);
         }
         release::try_swaps(copy, &self.swaps, call.backend.now())?;
         for spec in wanted {
@@ -102,7 +103,7 @@ impl Trial {
             }
             error
         })?;
-        self.note("network", name, "create", Vec::new());
+        self.note("network", name, Action::Create, Vec::new());
         let spec = Box::new(spec);
         self.write(call, copy, Write::CreateNetwork { spec })
     }
