@@ -3,6 +3,8 @@
 //! Owns: discarding them from settings, and the warnings, which begin as Docker's do. A container
 //! runs without such a limit; the runtime would refuse to start it.
 
+use crate::problem::Warning;
+
 use crate::spec::Resources;
 use crate::standalone::{DeviceLimitKind, HostOptions, ResourceUpdate};
 
@@ -110,7 +112,7 @@ impl MissingLimits {
     }
 
     /// Warnings for `info`. Limits that most healthy machines lack have none.
-    pub fn warnings(self) -> Vec<String> {
+    pub fn warnings(self) -> Vec<Warning> {
         let all = [
             (
                 self.memory,
@@ -143,7 +145,7 @@ impl MissingLimits {
         let missing = all.iter().filter(|(is_missing, ..)| *is_missing);
         missing
             .map(|(_, name, fix)| {
-                format!("WARNING: No {name} support: containers run without it. Fix: {fix}")
+                Warning::new(format!("No {name} support: containers run without it"), fix)
             })
             .collect()
     }

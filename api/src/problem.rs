@@ -4,6 +4,7 @@
 
 use crate::gateway;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// Something that can have one problem at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -143,8 +144,42 @@ impl Kind {
     }
 }
 
-/// Separates the text of a node's problem from its fix.
-pub const FIX: &str = ". Fix: ";
+/// A problem of one node, with its fix. It is one text in the API and in a node's description, as earlier
+/// versions read it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Warning {
+    pub problem: String,
+    pub fix: String,
+}
+
+impl Warning {
+    const PREFIX: &str = "WARNING: ";
+    const FIX: &str = ". Fix: ";
+
+    pub fn new(problem: impl fmt::Display, fix: impl fmt::Display) -> Self {
+        let (problem, fix) = (problem.to_string(), fix.to_string());
+        Self { problem, fix }
+    }
+
+    /// Formats it for the warnings of `info`.
+    pub fn for_info(&self) -> String {
+        format!("{}{self}", Self::PREFIX)
+    }
+
+    /// Reads either form. The fix is empty for a text without one.
+    pub fn parse(text: &str) -> Self {
+        let text = text.trim_start_matches(Self::PREFIX);
+        let (problem, fix) = text.split_once(Self::FIX).unwrap_or((text, ""));
+        Self::new(problem, fix)
+    }
+}
+
+impl fmt::Display for Warning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}{}", self.problem, Self::FIX, self.fix)
+    }
+}
+
 /// Beginning of the text about a disk.
 pub const FILE_SYSTEM: &str = "the file system of ";
 /// Beginning of the text about routes with errors. The name of their service follows.
@@ -171,7 +206,7 @@ impl<'a> Report<'a> {
         match text.strip_prefix(FAILING_ROUTES) {
             Some(service) => Self::FailingRoutes(service),
             None if text.starts_with(FILE_SYSTEM) => Self::Checked(Kind::DiskFull),
-            None if text.contains(FIX) => Self::Checked(Kind::NodeWarning),
+            None if text.contains(Warning::FIX) => Self::Checked(Kind::NodeWarning),
             None if text.contains(OTHER_PORT) => Self::Remark,
             None => Self::OfWorker(match of_gateway {
                 Some(text) if text.starts_with("port ") => {

@@ -28,6 +28,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use wsw_api::files::NO_FILES;
 use wsw_api::image::Image;
 use wsw_api::network::Bridge;
+use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
 use wsw_api::spec::MountKind;
@@ -251,7 +252,7 @@ impl Runtime {
     }
 
     /// Warning for `info` when containers of this node lack something.
-    pub fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<Warning> {
         self.containers
             .as_ref()
             .ok()

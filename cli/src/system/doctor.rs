@@ -1,6 +1,7 @@
 //! `doctor`: lets the daemon probe its network, and prints the warnings of `info` and the swarm's
 //! problems with their fixes.
 
+use wsw_api::problem::Warning;
 use wsw_engine_types::system::Info;
 
 use wsw_engine_types::diagnosis::ProblemList;
@@ -14,19 +15,24 @@ Changes nothing. The exit code is 1 if there is a problem.";
 
 const NO_DAEMON: &str = "start the daemon (systemctl start wsw, or wsw up), and run this as root or as a member of the group wsw";
 
+fn print(Warning { problem, fix }: &Warning) -> Result<(), Error> {
+    match fix.as_str() {
+        "" => output::line(&format!("Problem: {problem}")),
+        _ => output::line(&format!("Problem: {problem}\n    Fix: {fix}")),
+    }
+}
+
 pub async fn run(session: Session, _matches: Matches) -> Result<(), Error> {
     let info: Info = match session.client.get("/info", &[("probe", "1".into())]).await {
         Err(Error::Connect(why)) => {
-            output::line(&format!("Problem: {why}\n    Fix: {NO_DAEMON}"))?;
+            print(&Warning::new(why, NO_DAEMON))?;
             return Err(Error::Silent(1));
         }
         other => other?,
     };
     let warnings = info.warnings();
     for warning in warnings {
-        let problem = warning.trim_start_matches("WARNING: ");
-        let lines = problem.replacen(". Fix: ", "\n    Fix: ", 1);
-        output::line(&format!("Problem: {lines}"))?;
+        print(&Warning::parse(warning))?;
     }
     let mut swarm = match info.swarm().control() {
         true => match alert::problems(&session).await {

@@ -21,6 +21,7 @@ use wsw_api::network::Bridge;
 use wsw_api::object::NodeDescription;
 use wsw_api::overlay::Attachment;
 use wsw_api::peer_api::Purpose;
+use wsw_api::problem::Warning;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Availability, ClusterSpec, Platform};
 use wsw_api::usage::{NodeUsage, Usage};
@@ -266,7 +267,7 @@ pub trait Backend:
     async fn metrics(&self, format: Format) -> String;
     /// Returns the problems besides those in the node's description. With `probe` it tests the
     /// network first.
-    async fn warnings(&self, probe: bool) -> Vec<String>;
+    async fn warnings(&self, probe: bool) -> Vec<Warning>;
     /// Returns the reason why this node cannot do its work in the swarm; none if it can, or is in no
     /// swarm.
     fn obstacle(&self) -> Option<&'static str>;

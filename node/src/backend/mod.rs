@@ -39,6 +39,7 @@ use wsw_api::metrics::Format;
 use wsw_api::network::Bridge;
 use wsw_api::overlay::Attachment;
 use wsw_api::peer_api::Purpose;
+use wsw_api::problem::Warning;
 use wsw_api::relay::Opening;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::ClusterSpec;
@@ -387,7 +388,7 @@ impl Backend for DaemonBackend {
         metrics::page(&self.node, self.started, format).await
     }
 
-    async fn warnings(&self, probe: bool) -> Vec<String> {
+    async fn warnings(&self, probe: bool) -> Vec<Warning> {
         crate::node::checks::warnings(&self.node, probe).await
     }
 

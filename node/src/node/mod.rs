@@ -347,15 +347,13 @@ impl Node {
             .worker()
             .map_or_else(alone, |worker| worker.description());
         let reported = description.problems.iter();
-        description.problems = reported.filter_map(|it| checks::of_worker(it)).collect();
-        description
-            .problems
-            .extend(self.runtime.missing_limits().warnings());
-        description.problems.extend(self.standalones.problems());
-        description
-            .problems
-            .extend(self.runtime.volumes().problems());
-        description.problems.extend(self.runtime.problem());
+        let warnings = reported
+            .filter_map(|text| checks::of_worker(text))
+            .chain(self.runtime.missing_limits().warnings())
+            .chain(self.standalones.problems())
+            .chain(self.runtime.volumes().problems())
+            .chain(self.runtime.problem());
+        description.problems = warnings.map(|warning| warning.for_info()).collect();
         if let Ok(manager) = self.manager() {
             description.problems.extend(manager.warnings());
         }

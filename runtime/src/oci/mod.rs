@@ -67,6 +67,7 @@ use wsw_api::log::{LogLimits, Stream};
 use wsw_api::network::Bridge;
 use wsw_api::overlay::PLAIN_OPTION;
 use wsw_api::overlay::shim::Counters;
+use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::usage::ServedCount;
@@ -246,24 +247,33 @@ impl Containers {
         }
     }
 
-    pub(crate) fn problem(&self) -> Option<String> {
+    pub(crate) fn problem(&self) -> Option<Warning> {
         let blocked = self.network.firewall().problem();
-        let blocked =
-            blocked.map(|why| format!("WARNING: containers cannot reach other machines: {why}"));
+        let blocked = blocked.map(|why| {
+            Warning::new(
+                format!("containers cannot reach other machines: {}", why.problem),
+                why.fix,
+            )
+        });
         let missing = || {
             let why = self.router.missing()?;
-            Some(format!(
-                "WARNING: no overlay networks for containers: {why}. Fix: install nftables, run modprobe tun, and restart the daemon"
+            Some(Warning::new(
+                format!("no overlay networks for containers: {why}"),
+                "install nftables, run modprobe tun, and restart the daemon",
             ))
         };
         let separate = || {
             let why = self.router.plain_problem()?;
-            Some(format!(
-                "WARNING: networks with {PLAIN_OPTION}=true do not reach other nodes: {why}. Fix: run modprobe vxlan, and free UDP port 4790"
+            Some(Warning::new(
+                format!("networks with {PLAIN_OPTION}=true do not reach other nodes: {why}"),
+                "run modprobe vxlan, and free UDP port 4790",
             ))
         };
         let shim = self.shim_problem.as_ref().map(|why| {
-            format!("WARNING: containers cannot start: {why}. Fix: install a supported version of containerd, and restart the daemon")
+            Warning::new(
+                format!("containers cannot start: {why}"),
+                "install a supported version of containerd, and restart the daemon",
+            )
         });
         shim.or(blocked)
             .or_else(missing)

@@ -92,7 +92,9 @@ impl Volumes {
         let is_damaged = state.damaged.contains(&name);
         if is_damaged && user.is_some() && !disk::has_files(&self.data(&name)) {
             // Its files may be on a device that the lost options named.
-            return Err(Error::Invalid(disk::damage(&self.directory, &name)));
+            return Err(Error::Invalid(
+                disk::damage(&self.directory, &name).to_string(),
+            ));
         }
         // An import may have created the volume. A later deployment finds it by this label.
         if let Some((meta, path)) = state.volumes.get_mut(&name).zip(labels.get(PROJECT_PATH))

@@ -13,6 +13,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::mount::volume_name;
+use wsw_api::problem::Warning;
 use wsw_api::time::Time;
 use wsw_api::volume::{CopyId, DAMAGED, OwnCopy};
 use wsw_archive::files;
@@ -69,10 +70,14 @@ impl Meta {
 }
 
 /// Describes metadata that cannot be read, and the remedy.
-pub(super) fn damage(directory: &Path, name: &str) -> String {
-    format!(
-        "{} is damaged, so the labels and options of the volume are unknown. Fix: run `wsw volume create {name}` with them, which keeps its files",
-        directory.join(name).join(META).display()
+pub(super) fn damage(directory: &Path, name: &str) -> Warning {
+    let file = directory.join(name).join(META);
+    Warning::new(
+        format!(
+            "{} is damaged, so the labels and options of the volume are unknown",
+            file.display()
+        ),
+        format!("run `wsw volume create {name}` with them, which keeps its files"),
     )
 }
 

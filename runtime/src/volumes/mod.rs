@@ -50,6 +50,7 @@ use tokio::sync::{Notify, Semaphore};
 use users::Users;
 use wsw_api::id::VolumeId;
 use wsw_api::mount::LOCAL_DRIVER;
+use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::WantedImage;
 pub use wsw_api::volume::{NewVolume, Volume};
@@ -192,8 +193,8 @@ impl Volumes {
     }
 
     /// Returns a warning for each volume whose metadata cannot be read.
-    pub fn problems(&self) -> Vec<String> {
-        let warning = |name: &String| format!("WARNING: {}", disk::damage(&self.directory, name));
+    pub fn problems(&self) -> Vec<Warning> {
+        let warning = |name: &String| disk::damage(&self.directory, name);
         self.lock().damaged.iter().map(warning).collect()
     }
 

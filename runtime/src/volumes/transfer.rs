@@ -89,7 +89,7 @@ impl Volumes {
             None if state.claims.any(name).is_some_and(|it| it.moving.is_some()) => {
                 "the volume is being moved or restored".to_owned()
             }
-            None if state.damaged.contains(name) => disk::damage(&self.directory, name),
+            None if state.damaged.contains(name) => disk::damage(&self.directory, name).to_string(),
             None if !replaces && disk::has_files(&self.data(name)) => {
                 "the volume has files; use --force to replace them".to_owned()
             }

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use wsw_api::event::{TaskEvent, What};
+use wsw_api::problem::Warning;
 use wsw_api::standalone::WaitedExit;
 use wsw_api::standalone::state::{Activity, WaitFor};
 use wsw_api::{Error, LocalTask, Result, TaskId};
@@ -233,9 +234,8 @@ impl Standalones {
     }
 
     /// Returns a warning for each record that cannot be read.
-    pub fn problems(&self) -> Vec<String> {
-        let warning =
-            |id: &TaskId| format!("WARNING: {}", super::store::damage(&self.0.directory, *id));
+    pub fn problems(&self) -> Vec<Warning> {
+        let warning = |id: &TaskId| super::store::damage(&self.0.directory, *id);
         self.0.unreadable.keys().map(warning).collect()
     }
 

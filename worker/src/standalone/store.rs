@@ -17,6 +17,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use wsw_api::TaskId;
+use wsw_api::problem::Warning;
 use wsw_api::standalone::Standalone;
 use wsw_archive::files::sync_directory;
 use wsw_archive::{AtomicFile, Durability};
@@ -109,13 +110,18 @@ fn files(directory: &Path, id: TaskId) -> PathBuf {
 }
 
 /// Describes a record that cannot be read, and the remedy.
-pub fn damage(directory: &Path, id: TaskId) -> String {
-    let own = directory_of(directory, id);
-    format!(
-        "{} is damaged, so its container is not listed; its files, log and volumes are kept. Fix: restore the file, or copy what you need from {} and delete {}; then restart the daemon",
-        own.join(RECORD).display(),
-        files(directory, id).display(),
-        own.display()
+pub fn damage(directory: &Path, id: TaskId) -> Warning {
+    let (own, files) = (directory_of(directory, id), files(directory, id));
+    Warning::new(
+        format!(
+            "{} is damaged, so its container is not listed; its files, log and volumes are kept",
+            own.join(RECORD).display()
+        ),
+        format!(
+            "restore the file, or copy what you need from {} and delete {}; then restart the daemon",
+            files.display(),
+            own.display()
+        ),
     )
 }
 

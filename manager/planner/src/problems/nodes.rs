@@ -5,7 +5,7 @@ use crate::Store;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use wsw_api::object::{Node, NodeState};
-use wsw_api::problem::{FIX, Kind, Object, Report};
+use wsw_api::problem::{Kind, Object, Report, Warning};
 use wsw_api::spec::{Availability, NodeRole};
 use wsw_api::time::{HOUR, Nanos};
 
@@ -112,11 +112,11 @@ fn absence(
 fn reported(node: &Node, name: &dyn Fn(&Node) -> String) -> Option<Problem> {
     let texts = node.description.problems.iter();
     let all = texts.filter_map(|text| match Report::of(text) {
-        Report::Checked(kind) => Some((kind, text.split(FIX).next().unwrap_or_default())),
-        Report::OfWorker(_) => Some((Kind::NodeWarning, text.as_str())),
+        Report::Checked(kind) => Some((kind, Warning::parse(text).problem)),
+        Report::OfWorker(_) => Some((Kind::NodeWarning, text.clone())),
         Report::Remark | Report::FailingRoutes(_) => None,
     });
-    let (kinds, reasons): (Vec<Kind>, Vec<&str>) = all.unzip();
+    let (kinds, reasons): (Vec<Kind>, Vec<String>) = all.unzip();
     let kind = kinds.into_iter().min();
     let kind = kind.filter(|_| node.status.state == NodeState::Ready)?;
     let name = name(node);

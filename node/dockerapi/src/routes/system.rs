@@ -6,6 +6,7 @@ use crate::error::Answer;
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, PRAGMA};
 use http::{HeaderName, HeaderValue, StatusCode};
+use wsw_api::problem::Warning;
 use wsw_engine_types::system::Info;
 
 /// `/_ping`: first request of the CLI. Describes the daemon in headers and must not be cached.
@@ -42,7 +43,10 @@ pub async fn info(call: Call) -> Answer {
     };
     let warnings = call.backend.warnings(call.query.flag("probe")).await;
     let mut local = call.backend.local();
-    local.description.problems.extend(warnings);
+    local
+        .description
+        .problems
+        .extend(warnings.iter().map(Warning::for_info));
     let info = system::info(&local, store.as_ref(), trouble.as_deref());
     // Clients before 1.50 print a warning when these fields are missing.
     let bridged = (call.version.minor < 50).then_some(true);

@@ -23,6 +23,7 @@ use wsw_api::network::Bridge;
 use wsw_api::object::NodeDescription;
 use wsw_api::overlay::Attachment;
 use wsw_api::peer_api::Purpose;
+use wsw_api::problem::Warning;
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{ClusterSpec, Platform};
 use wsw_api::usage::{NodeUsage, Traffic, Usage};
@@ -422,7 +423,7 @@ impl Backend for Fixture {
         Page::new(format).finish()
     }
 
-    async fn warnings(&self, _probe: bool) -> Vec<String> {
+    async fn warnings(&self, _probe: bool) -> Vec<Warning> {
         Vec::new()
     }
 

@@ -2,12 +2,12 @@
 //!
 //! Owns: the thresholds and the texts.
 
-use super::warning;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 use wsw_api::object::{CONTAINERS_LABEL, NodeDescription};
 use wsw_api::problem::FILE_SYSTEM;
+use wsw_api::problem::Warning;
 use wsw_settings::Paths;
 
 /// Oldest kernel with every feature in the table of `docs/start/install.md`.
@@ -22,8 +22,8 @@ const CLOCK_SKEW_WINDOW: Duration = Duration::from_secs(2 * 24 * 3_600);
 pub(super) fn check(
     release: &str,
     description: &NodeDescription,
-    disks: Vec<String>,
-) -> Vec<String> {
+    disks: Vec<Warning>,
+) -> Vec<Warning> {
     // A user's daemon is not meant to run containers.
     let expects_containers = cfg!(feature = "containers") && rustix::process::geteuid().is_root();
     let label = description.engine_labels.get(CONTAINERS_LABEL);
@@ -39,37 +39,37 @@ pub(super) fn check(
     all.into_iter().flatten().chain(disks).collect()
 }
 
-fn kernel(release: &str) -> Option<String> {
+fn kernel(release: &str) -> Option<Warning> {
     let mut numbers = release.split(|c: char| !c.is_ascii_digit());
     let mut number = || numbers.next()?.parse::<u32>().ok();
     let (major, minor) = OLDEST_KERNEL;
     ((number()?, number()?) < OLDEST_KERNEL).then(|| {
-        warning(
+        Warning::new(
             format_args!("Linux {release} is too old: mounts and sandboxes of tasks may fail"),
             format_args!("install Linux {major}.{minor} or newer"),
         )
     })
 }
 
-fn runtime(label: &str) -> Option<String> {
+fn runtime(label: &str) -> Option<Warning> {
     if let Some(why) = label.strip_prefix("none: ") {
-        return Some(warning(
+        return Some(Warning::new(
             format_args!("this node runs no containers: {why}"),
             "install containerd and runc or crun, mount cgroups, keep the data root on ext4 or XFS, and restart the daemon",
         ));
     }
     let (_, why) = label.split_once("without AppArmor: ")?;
-    Some(warning(
+    Some(Warning::new(
         format_args!("containers run without an AppArmor profile: {why}"),
         "install the package apparmor and restart the daemon",
     ))
 }
 
-fn sandbox(isolation: &str) -> Option<String> {
+fn sandbox(isolation: &str) -> Option<Warning> {
     let (isolation, mut missing) = (isolation.to_lowercase(), vec!["seccomp", "landlock"]);
     missing.retain(|part| !isolation.contains(part));
     (!missing.is_empty()).then(|| {
-        warning(
+        Warning::new(
             format_args!("WebAssembly tasks run without {}", missing.join(" and ")),
             "boot a kernel with CONFIG_SECCOMP_FILTER and with landlock in its lsm= list",
         )
@@ -92,7 +92,7 @@ pub(crate) struct Disks([AtomicBool; 2]);
 
 impl Disks {
     /// Returns their problems, which have no number that changes. Blocking.
-    pub(super) fn check(&self, paths: &Paths) -> Vec<String> {
+    pub(super) fn check(&self, paths: &Paths) -> Vec<Warning> {
         let roots = [&paths.data_root, &paths.exec_root]
             .into_iter()
             .zip(&self.0);
@@ -105,12 +105,12 @@ impl Disks {
     }
 }
 
-fn disk(root: &Path, was_full: bool) -> Option<String> {
+fn disk(root: &Path, was_full: bool) -> Option<Warning> {
     const REPAIR: &str = "look for disk errors in dmesg, and mount it writable";
     const PRUNE: &str = "enlarge it, or free space (wsw system df, wsw system prune)";
     let found = |state: &str, fix| {
         let problem = format!("{FILE_SYSTEM}{} {state}", root.display());
-        Some(warning(problem, fix))
+        Some(Warning::new(problem, fix))
     };
     let usage = match rustix::fs::statvfs(root) {
         Ok(usage) => usage,
@@ -136,9 +136,9 @@ fn disk(root: &Path, was_full: bool) -> Option<String> {
 }
 
 /// Finds a clock that was never set, which needs no other node.
-fn clock(now: SystemTime, built: SystemTime) -> Option<String> {
+fn clock(now: SystemTime, built: SystemTime) -> Option<Warning> {
     (built.duration_since(now).ok()? > CLOCK_SKEW_WINDOW).then(|| {
-        warning(
+        Warning::new(
             "the clock shows a date before this program was built, so certificates are not valid yet",
             "set it (timedatectl set-ntp true)",
         )
@@ -161,7 +161,7 @@ mod tests {
             (clock(early, late), "clock"),
             (disk(Path::new("/no/such"), false), "cannot be read"),
         ] {
-            assert!(found.unwrap().contains(expected), "{expected}");
+            assert!(found.unwrap().to_string().contains(expected), "{expected}");
         }
         for found in [
             kernel("5.14.0-427.el9.x86_64"),

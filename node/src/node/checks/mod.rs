@@ -13,34 +13,26 @@ pub(crate) use probes::{Probes, retry};
 pub(crate) use report::report;
 
 use crate::node::Node;
-use std::fmt::Display;
-use wsw_api::problem::{FIX, Report};
+use wsw_api::problem::{Report, Warning};
 use wsw_dockerapi::backend::SwarmState;
-
-const WARNING: &str = "WARNING: ";
-
-/// Formats a problem as `info` lists it; `wsw doctor` prints the fix on a line of its own.
-fn warning(problem: impl Display, fix: impl Display) -> String {
-    format!("{WARNING}{problem}{FIX}{fix}")
-}
 
 /// Adds the fix to a problem in the node's description. Those of [`report`] are left out: [`warnings`] has
 /// them as they are now.
-pub(crate) fn of_worker(problem: &str) -> Option<String> {
+pub(crate) fn of_worker(problem: &str) -> Option<Warning> {
     match Report::of(problem) {
-        Report::OfWorker(fix) => Some(warning(problem, fix)),
+        Report::OfWorker(fix) => Some(Warning::new(problem, fix)),
         Report::Remark | Report::FailingRoutes(_) | Report::Checked(_) => None,
     }
 }
 
 /// Problems of the receivers of logs.
-fn log_receivers(node: &Node) -> impl Iterator<Item = String> + use<> {
+fn log_receivers(node: &Node) -> impl Iterator<Item = Warning> + use<> {
     let receivers = node.shipper.problems().into_iter();
-    receivers.map(|it| warning(it, "start the receiver; lines wait in the local files"))
+    receivers.map(|it| Warning::new(it, "start the receiver; lines wait in the local files"))
 }
 
 /// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first.
-pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
+pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<Warning> {
     if probe {
         node.probes.run(node, false).await;
     }
@@ -57,7 +49,7 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<String> {
 }
 
 /// Warns after an upgrade that may have opened ports, until the operator has decided.
-fn opened_ports(node: &Node) -> Option<String> {
+fn opened_ports(node: &Node) -> Option<Warning> {
     let is_affected = node.flags.containers.dnat.is_none()
         && node.runtime.bridge().is_some()
         && node
@@ -66,22 +58,22 @@ fn opened_ports(node: &Node) -> Option<String> {
             .join(crate::data_root::FROM_FORMAT_1)
             .exists();
     is_affected.then(|| {
-        warning(
+        Warning::new(
             "since the upgrade from 0.2.0 or earlier, published ports of containers bypass the firewall's input rules",
             "set \"dnat\" in daemon.json to false, which applies the rules again, or to true, and restart the daemon",
         )
     })
 }
 
-fn membership(node: &Node) -> Option<String> {
+fn membership(node: &Node) -> Option<Warning> {
     let problem = node.obstacle()?;
     Some(match node.swarm_state() {
-        SwarmState::Locked => warning(problem, "run wsw swarm unlock"),
-        SwarmState::Error { message } => warning(
+        SwarmState::Locked => Warning::new(problem, "run wsw swarm unlock"),
+        SwarmState::Error { message } => Warning::new(
             format_args!("{problem}: {}", message.trim_end_matches('.')),
             "remove this cause; the daemon's log has the details",
         ),
-        _ => warning(
+        _ => Warning::new(
             problem,
             "start a majority of the managers, and let this node reach their UDP port",
         ),

@@ -3,7 +3,6 @@
 //! Owns: the failures of the last run, which `info` shows until their targets answer or are gone.
 //! Invariant: a node without such failures sends nothing unless a client asks for it.
 
-use super::warning;
 use crate::node::Node;
 use futures_util::{StreamExt, stream};
 use parking_lot::{Mutex, MutexGuard};
@@ -14,6 +13,7 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 use wsw_api::NodeId;
+use wsw_api::problem::Warning;
 use wsw_api::spec::NodeRole;
 use wsw_net::{Close, Connection, Endpoint, Error, ExpectedPeer, Protocol};
 
@@ -45,13 +45,13 @@ pub(super) enum Target {
 /// Results of the probes.
 #[derive(Default)]
 pub(crate) struct Probes {
-    failed: Mutex<BTreeMap<Target, String>>,
+    failed: Mutex<BTreeMap<Target, Warning>>,
     /// Permit for one run at a time.
     running: tokio::sync::Mutex<()>,
 }
 
 impl Probes {
-    fn failed(&self) -> MutexGuard<'_, BTreeMap<Target, String>> {
+    fn failed(&self) -> MutexGuard<'_, BTreeMap<Target, Warning>> {
         self.failed.lock()
     }
 
@@ -72,12 +72,12 @@ impl Probes {
         *self.failed() = results.into_iter().flatten().collect();
     }
 
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(super) fn warnings(&self) -> Vec<Warning> {
         let failed = self.failed();
-        let mut listed: Vec<String> = failed.values().take(MAX_LISTED).cloned().collect();
+        let mut listed: Vec<Warning> = failed.values().take(MAX_LISTED).cloned().collect();
         if failed.len() > MAX_LISTED {
             let problem = format!("{} more nodes do not answer", failed.len() - MAX_LISTED);
-            listed.push(warning(problem, "check this node's link and firewall"));
+            listed.push(Warning::new(problem, "check this node's link and firewall"));
         }
         listed
     }
@@ -129,11 +129,11 @@ fn peers(node: &Node) -> Vec<Target> {
 }
 
 /// Returns the warning of a probe that has failed.
-async fn probe(target: Target, endpoint: Option<Endpoint>) -> Option<(Target, String)> {
+async fn probe(target: Target, endpoint: Option<Endpoint>) -> Option<(Target, Warning)> {
     let text = match target {
         Target::Dns(server) => {
             let why = query(server).await.err()?;
-            warning(
+            Warning::new(
                 format_args!("the DNS server {server} does not answer: {why}"),
                 "name a working server in /etc/resolv.conf or --dns, and allow UDP port 53 to it",
             )
@@ -174,7 +174,7 @@ async fn handshake(
     dial: impl Future<Output = Result<Connection, Error>>,
     addr: SocketAddr,
     id: Option<NodeId>,
-) -> Option<String> {
+) -> Option<Warning> {
     let name = id.map_or_else(|| "the manager".to_owned(), |id| format!("node {id}"));
     match timeout(HANDSHAKE_TIMEOUT, dial).await {
         Ok(Ok(connection)) => {
@@ -182,11 +182,11 @@ async fn handshake(
             None
         }
         Ok(Err(Error::Busy(_))) => None,
-        Ok(Err(Error::Untrusted(_, why) | Error::Refused(why))) => Some(warning(
+        Ok(Err(Error::Untrusted(_, why) | Error::Refused(why))) => Some(Warning::new(
             format_args!("the handshake with {name} at {addr} fails: {why}"),
             "compare the clocks of both nodes, and check that both still belong to this swarm",
         )),
-        _ => Some(warning(
+        _ => Some(Warning::new(
             format_args!("{name} does not answer at {addr} (UDP)"),
             format_args!(
                 "start its daemon and allow UDP port {} to it, or remove it with wsw node rm",

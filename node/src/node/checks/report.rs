@@ -2,7 +2,7 @@
 //!
 //! Invariant: no text has a number that changes, or each check would be a write to the log.
 
-use super::{WARNING, log_receivers};
+use super::log_receivers;
 use crate::node::Node;
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -67,7 +67,7 @@ pub(crate) async fn report(node: Weak<Node>, worker: Worker) {
         drop(node);
         let disks = tokio::task::spawn_blocking(move || disks.check(&paths)).await;
         let found = disks.into_iter().flatten().chain(receivers);
-        let found = found.map(|it| it.trim_start_matches(WARNING).to_owned());
+        let found = found.map(|warning| warning.to_string());
         let routes = routes
             .iter()
             .map(|service| format!("{FAILING_ROUTES}{service}"));

@@ -7,6 +7,7 @@
 
 use super::listing::{JumpPosition, Jumps, Table};
 use super::{Family, first_line, iptables, is_installed, run, watch};
+use wsw_api::problem::Warning;
 
 const FIREWALLD: &str = "firewalld";
 /// Stops all traffic during a reload of firewalld, and in its panic mode.
@@ -41,7 +42,7 @@ impl Foreign {
     }
 
     /// Exempts these bridges and no others. The error names a firewall that may block them.
-    pub fn exempt(&mut self, interfaces: Vec<String>) -> Result<(), String> {
+    pub fn exempt(&mut self, interfaces: Vec<String>) -> Result<(), Warning> {
         let mut removed = std::mem::replace(&mut self.interfaces, interfaces);
         removed.retain(|interface| !self.interfaces.contains(interface));
         let has_nft = is_installed("nft");
@@ -74,10 +75,15 @@ impl Foreign {
         results.retain(|_| !self.interfaces.is_empty());
         results.into_iter().try_for_each(|(firewall, result)| {
             result.map_err(|error| {
-                format!(
-                    "cannot exempt them from the host's firewall ({firewall}): {}. Fix: allow forwarding from and to {} there",
-                    first_line(&error),
-                    self.interfaces.join(", ")
+                Warning::new(
+                    format!(
+                        "cannot exempt them from the host's firewall ({firewall}): {}",
+                        first_line(&error)
+                    ),
+                    format!(
+                        "allow forwarding from and to {} there",
+                        self.interfaces.join(", ")
+                    ),
                 )
             })
         })

@@ -31,6 +31,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 use wsw_api::network_options::BridgeOptions;
+use wsw_api::problem::Warning;
 use wsw_api::standalone::ContainerPort;
 use wsw_api::subnet::Subnet;
 use wsw_shim_common::search_path;
@@ -116,8 +117,8 @@ struct State {
 
 #[derive(Debug, Default)]
 struct Problems {
-    rules: Option<String>,
-    foreign: Option<String>,
+    rules: Option<Warning>,
+    foreign: Option<Warning>,
     /// Families for which disabled forwarding is a problem.
     forwarded: Vec<Family>,
 }
@@ -127,9 +128,12 @@ fn is_installed(program: &str) -> bool {
 }
 
 /// Stores a problem, and logs it unless it is known.
-fn report(known: &mut Option<String>, problem: Option<String>) {
+fn report(known: &mut Option<Warning>, problem: Option<Warning>) {
     if let Some(problem) = problem.as_ref().filter(|_| *known != problem) {
-        tracing::warn!(problem, "containers cannot reach other machines");
+        tracing::warn!(
+            problem = problem.to_string(),
+            "containers cannot reach other machines"
+        );
     }
     *known = problem;
 }
@@ -230,13 +234,16 @@ impl Firewall {
     }
 
     /// Reason why containers cannot reach other machines, with its fix. Never waits for a program.
-    pub fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<Warning> {
         if !is_installed("nft") && !is_installed("iptables") {
-            return Some("neither nft nor iptables is installed. Fix: install nftables".into());
+            return Some(Warning::new(
+                "neither nft nor iptables is installed",
+                "install nftables",
+            ));
         }
         let disabled = self.not_forwarded().map(|family| {
             let name = forwarding::sysctl(family).replace('/', ".");
-            format!("IP forwarding is disabled. Fix: sysctl -w {name}=1")
+            Warning::new("IP forwarding is disabled", format!("sysctl -w {name}=1"))
         });
         let problems = self.problems.lock();
         problems
@@ -274,7 +281,10 @@ impl Firewall {
         let written = self.write_bridges(state);
         state.is_stale = written.is_err();
         let problem = written.as_ref().err().map(|error| {
-            format!("cannot write firewall rules: {error}. Fix: install nftables, and reboot if the kernel was upgraded")
+            Warning::new(
+                format!("cannot write firewall rules: {error}"),
+                "install nftables, and reboot if the kernel was upgraded",
+            )
         });
         report(&mut self.problems.lock().rules, problem);
         written

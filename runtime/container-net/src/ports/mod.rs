@@ -31,6 +31,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use wsw_api::overlay::shim::Target;
+use wsw_api::problem::Warning;
 use wsw_api::spec::Protocol;
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
@@ -166,10 +167,13 @@ impl Ports {
     }
 
     /// Warning for `info`.
-    pub fn problem(&self) -> Option<String> {
+    pub fn problem(&self) -> Option<Warning> {
         let why = self.lock().problem.clone()?;
-        Some(format!(
-            "WARNING: published ports are slow, and may hide clients' addresses from containers: {why}. Fix: install nftables and the kernel modules nft_numgen, nft_fib and nft_socket. Fix: install nftables, and reboot if the kernel was upgraded"
+        Some(Warning::new(
+            format!(
+                "published ports are slow, and may hide clients' addresses from containers: {why}"
+            ),
+            "install nftables and the kernel modules nft_numgen, nft_fib and nft_socket, and reboot if the kernel was upgraded",
         ))
     }
 
