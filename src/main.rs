@@ -28,13 +28,11 @@ fn main() -> ExitCode {
             reset_oom_score();
             wsw_wasm_shim::compile_main(words[1..].to_vec())
         }
-        #[cfg(feature = "containers")]
         Some(wsw_net_shim::SUBCOMMAND) => {
             set_name(c"wsw-net-shim");
             wsw_runtime::heap::one_arena();
             wsw_net_shim::main(&words[1..])
         }
-        #[cfg(feature = "containers")]
         Some(wsw_runtime::runtime_probe::SUBCOMMAND) => {
             set_name(c"wsw-probe");
             wsw_runtime::runtime_probe::main(&words[1..])

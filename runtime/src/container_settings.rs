@@ -1,7 +1,6 @@
 //! Settings of containers from the daemon's flags.
 //!
-//! Owns: their defaults, and `--add-runtime`. Binaries without containers check the flags, too, so
-//! that the same configuration works on every node.
+//! Owns: their defaults, and `--add-runtime`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

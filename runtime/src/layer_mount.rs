@@ -8,6 +8,7 @@
 //! that images with one layer can also be built by nodes without containers.
 
 use crate::kernel;
+use crate::oci::bundle::rootfs::mount_unsynced;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
@@ -45,7 +46,7 @@ impl LayerMount {
             root: base_dir.join("root"),
             base_dir,
         };
-        mount_overlay(directories, &this.base_dir, &this.root)?;
+        mount_unsynced(directories, &this.base_dir, &this.root)?;
         Ok(this)
     }
 
@@ -87,19 +88,6 @@ impl Drop for LayerMount {
     }
 }
 
-#[cfg(feature = "containers")]
-fn mount_overlay(directories: &[PathBuf], base_dir: &Path, root: &Path) -> Result<()> {
-    crate::oci::bundle::rootfs::mount_unsynced(directories, base_dir, root)
-}
-
-#[cfg(not(feature = "containers"))]
-fn mount_overlay(_: &[PathBuf], _: &Path, _: &Path) -> Result<()> {
-    Err(Error::Unsupported(
-        "this program was built without containers: it builds images with a single layer only"
-            .into(),
-    ))
-}
-
 fn unmount(base_dir: &Path) -> Result<()> {
     for point in kernel::mounted_below(base_dir) {
         kernel::detach(&point)
@@ -114,7 +102,7 @@ fn remove(base_dir: &Path) -> Result<()> {
         .map_err(|error| Error::io(format_args!("remove {}", base_dir.display()), &error))
 }
 
-#[cfg(all(test, feature = "containers"))]
+#[cfg(test)]
 mod tests {
     use super::*;
     use std::fs;

@@ -16,16 +16,6 @@
 //! - Only code that our own compiler produced is passed to a shim.
 //!
 //! Never: decides whether a task should run (the worker), reads cluster state, speaks HTTP.
-//!
-//! Without the feature `containers` the module `without_containers` takes the place of `oci`.
-
-#![cfg_attr(
-    not(feature = "containers"),
-    allow(
-        dead_code,
-        reason = "Wasm tasks need a part of the shared modules; the complete build finds unused code"
-    )
-)]
 
 mod batch;
 mod clock;
@@ -57,10 +47,6 @@ mod written_files;
 pub mod volumes;
 mod wasm;
 
-#[cfg(feature = "containers")]
-mod oci;
-#[cfg(not(feature = "containers"))]
-#[path = "without_containers.rs"]
 mod oci;
 
 pub use config::Config;
@@ -72,7 +58,6 @@ pub use executor::{
 };
 pub use layer_mount::LayerMount;
 pub use metrics::ShimCounts;
-#[cfg(feature = "containers")]
 pub use oci::host::runtime_probe;
 pub use runtime::{LogShipper, Runtime};
 pub use stores::GatewayHome;

@@ -90,7 +90,6 @@ impl DaemonBackend {
 fn missing_features() -> Vec<&'static str> {
     let all = [
         ("compiler", cfg!(feature = "compiler")),
-        ("containers", cfg!(feature = "containers")),
         ("manager", !IS_WORKER_ONLY),
         ("builder", !IS_WORKER_ONLY),
         ("dashboard", !IS_WORKER_ONLY),

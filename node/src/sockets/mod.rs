@@ -81,7 +81,7 @@ impl Sockets {
             None => None,
         };
         // Only root runs containers.
-        let has_containers = cfg!(feature = "containers") && rustix::process::geteuid().is_root();
+        let has_containers = rustix::process::geteuid().is_root();
         let discovery = has_containers
             .then(|| api.add_for_containers(exec_root))
             .transpose();

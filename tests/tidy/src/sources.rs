@@ -356,9 +356,6 @@ fn client_builds_without_the_node() {
 #[test]
 fn reduced_builds_have_fewer_dependencies() {
     let reduced = crates_of(&["-p", "wsw", "--no-default-features"]);
-    without(
-        &reduced,
-        &["cranelift-codegen", "wsw-net-shim", "hickory-proto"],
-    );
+    without(&reduced, &["cranelift-codegen"]);
     assert!(reduced.iter().any(|name| name == "wasmtime"));
 }

@@ -25,7 +25,7 @@ pub(super) fn check(
     disks: Vec<Warning>,
 ) -> Vec<Warning> {
     // A user's daemon is not meant to run containers.
-    let expects_containers = cfg!(feature = "containers") && rustix::process::geteuid().is_root();
+    let expects_containers = rustix::process::geteuid().is_root();
     let label = description.engine_labels.get(CONTAINERS_LABEL);
     let built = std::fs::metadata("/proc/self/exe").and_then(|file| file.modified());
     let all = [
