@@ -120,19 +120,10 @@ fn tls(root: &Matches) -> Result<Option<TlsFiles>, Error> {
 }
 
 /// Returns the default socket of client and daemon.
-#[cfg(unix)]
 pub fn default_socket() -> Result<PathBuf, Error> {
     // The socket does not depend on the data root; setting one avoids an error when HOME is
     // missing.
     wsw_settings::Paths::resolve(None, Some("/".into()), None, None)
         .map(|paths| paths.socket)
         .map_err(|error| Error::Plain(format!("{error:#}")))
-}
-
-/// Reports that this system has no default socket.
-#[cfg(not(unix))]
-pub fn default_socket() -> Result<PathBuf, Error> {
-    Err(Error::plain(
-        "there is no default socket on this operating system: name the daemon with -H tcp://HOST:PORT",
-    ))
 }

@@ -91,7 +91,7 @@ fn check(path: &Path) -> Result<(), String> {
     Err(format!("cannot write to {what}"))
 }
 
-#[cfg(all(test, unix))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

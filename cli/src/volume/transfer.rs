@@ -180,11 +180,10 @@ type Exchange = fn(
     &dyn Observer,
 ) -> io::Result<Option<String>>;
 
-/// Splits `NODE:/path`. One letter is a drive of Windows.
+/// Splits `NODE:/path`.
 fn node_and_path(text: &str) -> Option<(&str, &str)> {
     let (node, path) = text.split_once(':')?;
-    let is_drive = cfg!(windows) && node.len() == 1;
-    let is_node = !node.is_empty() && !is_drive && !node.contains(['/', '\\']);
+    let is_node = !node.is_empty() && !node.contains(['/', '\\']);
     is_node.then_some((node, path))
 }
 
@@ -330,13 +329,8 @@ impl Observer for Progress {
                 }
             }
             Pause::Command(line) => {
-                let (shell, flag) = if cfg!(windows) {
-                    ("cmd", "/C")
-                } else {
-                    ("sh", "-c")
-                };
-                let mut command = std::process::Command::new(shell);
-                match command.args([flag, &line]).stdout(io::stderr()).status()? {
+                let mut command = std::process::Command::new("sh");
+                match command.args(["-c", &line]).stdout(io::stderr()).status()? {
                     status if status.success() => Ok(()),
                     status => Err(io::Error::other(format!("--stop: {status}"))),
                 }

@@ -91,11 +91,9 @@ impl AtomicFile {
     }
 }
 
-#[cfg_attr(not(unix), allow(unused_variables, reason = "files have no mode"))]
 fn writing(mode: u32) -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true);
-    #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
     options
 }

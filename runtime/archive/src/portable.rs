@@ -11,6 +11,7 @@ use crate::path::{self, Renames};
 use crate::reader::{Entry, EntryKind, TarReader};
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use tar::EntryType;
@@ -83,18 +84,7 @@ fn pack_entry(path: &Path, status: &Metadata, name: &str, out: &mut impl Write) 
 }
 
 fn header_of<'n>(status: &Metadata, name: &'n [u8]) -> EntryHeader<'n> {
-    #[cfg(unix)]
-    let (mode, uid, gid) = {
-        use std::os::unix::fs::MetadataExt;
-        (status.mode(), status.uid(), status.gid())
-    };
-    // As docker does on Windows, where files have no mode.
-    #[cfg(not(unix))]
-    let (mode, uid, gid) = if status.permissions().readonly() {
-        (0o555, 0, 0)
-    } else {
-        (0o755, 0, 0)
-    };
+    let (mode, uid, gid) = (status.mode(), status.uid(), status.gid());
     EntryHeader {
         name,
         link: b"",
@@ -216,7 +206,7 @@ impl Target<'_> {
                     let text = format!("invalid symlink {shown:?} -> {to:?}");
                     return Err(CopyError::Invalid(text));
                 }
-                create_symlink(to, &path).map_err(|error| copy_failed("symlink", &path, &error))?;
+                symlink(to, &path).map_err(|error| copy_failed("symlink", &path, &error))?;
             }
             EntryKind::HardLink(to) => {
                 let existing = self.resolve(path::clean(utf8(to)?).trim_start_matches('/'))?;
@@ -252,7 +242,6 @@ impl Target<'_> {
                         .map_err(|error| copy_failed("mkdir", &path, &error))?,
                 }
             }
-            // Also refuses names with a drive or a backslash on Windows.
             let mut components = Path::new(part).components();
             let is_plain = matches!(components.next(), Some(Component::Normal(only)) if only == part)
                 && components.next().is_none()
@@ -303,31 +292,9 @@ fn create_file(path: &Path, entry: &mut Entry<'_>) -> Result<(), CopyError> {
     set_mode(path, entry.mode)
 }
 
-#[cfg(unix)]
 fn set_mode(path: &Path, mode: u32) -> Result<(), CopyError> {
-    use std::os::unix::fs::PermissionsExt;
     fs::set_permissions(path, fs::Permissions::from_mode(mode & 0o7777))
         .map_err(|error| copy_failed("chmod", path, &error))
-}
-
-#[cfg(not(unix))]
-fn set_mode(_path: &Path, _mode: u32) -> Result<(), CopyError> {
-    Ok(())
-}
-
-#[cfg(unix)]
-fn create_symlink(to: &str, path: &Path) -> io::Result<()> {
-    std::os::unix::fs::symlink(to, path)
-}
-
-#[cfg(windows)]
-fn create_symlink(to: &str, path: &Path) -> io::Result<()> {
-    let target = path.parent().unwrap_or(Path::new("")).join(to);
-    if target.is_dir() {
-        std::os::windows::fs::symlink_dir(to, path)
-    } else {
-        std::os::windows::fs::symlink_file(to, path)
-    }
 }
 
 #[cfg(test)]

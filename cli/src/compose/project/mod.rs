@@ -116,8 +116,7 @@ pub fn load(options: Options<'_>) -> Result<Project, String> {
 
 fn find_files(options: &Options<'_>, variables: &Variables) -> Result<Vec<PathBuf>, String> {
     let here = &options.directory;
-    let default = if cfg!(windows) { ";" } else { ":" };
-    let separator = variables.get("COMPOSE_PATH_SEPARATOR").unwrap_or(default);
+    let separator = variables.get("COMPOSE_PATH_SEPARATOR").unwrap_or(":");
     match (options.files, variables.get("COMPOSE_FILE")) {
         ([], None) => {}
         ([], Some(list)) => {

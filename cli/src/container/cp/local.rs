@@ -65,16 +65,10 @@ pub fn check_output(to: &str) -> Result<(), Error> {
     }
 }
 
-#[cfg(unix)]
 fn is_device(status: &Metadata) -> bool {
     use std::os::unix::fs::FileTypeExt;
     let kind = status.file_type();
     kind.is_char_device() || kind.is_block_device()
-}
-
-#[cfg(not(unix))]
-fn is_device(_: &Metadata) -> bool {
-    false
 }
 
 /// Follows all links of a path. The error names the part that does not exist.

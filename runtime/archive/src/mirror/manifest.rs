@@ -49,7 +49,6 @@ impl Writer {
     pub(super) fn new(directory: &Path) -> io::Result<Self> {
         let path = directory.join(format!(".new-wsw-{:x}", u128::from_le_bytes(random()?)));
         let mut options = File::options();
-        #[cfg(unix)]
         std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
         let file = options
             .read(true)

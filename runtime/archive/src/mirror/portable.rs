@@ -9,6 +9,7 @@ use super::{BLOCK, Change, MAX_DEPTH, Properties, ZEROS, out_of_order, read_mess
 use std::ffi::{CStr, CString};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -32,10 +33,7 @@ mod source {
 
         fn properties(&self) -> io::Result<Properties> {
             let Self(path, status) = self;
-            #[cfg(unix)]
             let permissions = std::os::unix::fs::MetadataExt::mode(status) & 0o7777;
-            #[cfg(not(unix))]
-            let permissions = 0o755;
             let modified = status.modified()?.duration_since(SystemTime::UNIX_EPOCH);
             let modified = modified.unwrap_or_default();
             let mut own = Properties {
@@ -89,17 +87,13 @@ mod source {
     }
 }
 
-fn path_of(bytes: &[u8]) -> io::Result<&Path> {
-    #[cfg(unix)]
-    let text: &std::ffi::OsStr = std::os::unix::ffi::OsStrExt::from_bytes(bytes);
-    #[cfg(not(unix))]
-    let text = std::str::from_utf8(bytes).map_err(io::Error::other)?;
-    Ok(Path::new(text))
+fn path_of(bytes: &[u8]) -> &Path {
+    Path::new(std::ffi::OsStr::from_bytes(bytes))
 }
 
 /// Returns the path of one name in a directory.
 fn below(directory: &Path, name: &[u8]) -> io::Result<PathBuf> {
-    let name = path_of(name)?;
+    let name = path_of(name);
     match name.components().next() {
         Some(Component::Normal(first)) if first == name.as_os_str() => Ok(directory.join(name)),
         _ => Err(io::Error::other(format!("{name:?} is no name of a file"))),
@@ -116,21 +110,15 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 
 /// Sets permissions, with those that the owner needs for the next pass, and without the set-ID bits.
 fn set_mode(path: &Path, properties: &Properties, own: u32) -> io::Result<()> {
-    #[cfg(unix)]
     fs::set_permissions(
         path,
         std::os::unix::fs::PermissionsExt::from_mode((properties.mode & 0o777) | own),
     )?;
-    #[cfg(not(unix))]
-    let _ = (path, properties, own);
     Ok(())
 }
 
 fn create_link(target: &CStr, path: &Path) -> io::Result<()> {
-    #[cfg(unix)]
-    return std::os::unix::fs::symlink(path_of(target.to_bytes())?, path);
-    #[cfg(not(unix))]
-    return std::os::windows::fs::symlink_file(path_of(target.to_bytes())?, path);
+    std::os::unix::fs::symlink(path_of(target.to_bytes()), path)
 }
 
 /// Applies the changes of a sender to a directory that nothing else uses.
@@ -209,7 +197,6 @@ impl Receiver {
                     false => is_file.then_some(()).ok_or_else(out_of_order)?,
                 }
                 let mut options = File::options();
-                #[cfg(unix)]
                 std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
                 self.file = Some(options.write(true).create_new(is_new).open(&self.path)?);
                 Ok(())

@@ -1,4 +1,5 @@
-//! Terminals, signals, sockets and file access of Unix systems.
+//! Calls of the operating system: sockets, terminals, signals and owners of files. They work on Linux and
+//! macOS.
 
 use std::fs::{DirBuilder, File, FileType, Metadata};
 use std::io;
