@@ -1,10 +1,12 @@
-//! `docs/start/deploy.md`, run as it is written.
+//! `docs/start/deploy.md` and the README's Compose project, run as they are written.
 
 use crate::harness::programs::{program_images, programs};
 use crate::harness::{
-    Cluster, Net, Prerequisite::Program, Root, WSW, require, run, run_with_input, until,
+    Cluster, Net, Prerequisite::Program, Root, WSW, guest, image_tar, require, run, run_with_input,
+    until,
 };
 use crate::manual::search_path;
+use crate::manual_commands::README;
 use std::path::Path;
 use wsw_tidy::pages::shown_files;
 
@@ -19,6 +21,32 @@ USER web
 ENV PGDATA=/var/lib/postgresql/data/db
 CMD ["sh", "-c", "[ -d $PGDATA ] || { /usr/lib/postgresql/*/bin/initdb -U postgres --no-locale --no-sync --wal-segsize=1 -A md5 --pwfile=$POSTGRES_PASSWORD_FILE && echo host all all all md5 >> $PGDATA/pg_hba.conf; }; exec /usr/lib/postgresql/*/bin/postgres -k /tmp -h '*' -c shared_buffers=16MB"]
 "##;
+
+#[test]
+fn readme_takes_a_project_to_https() {
+    require!(Root);
+    let net = Net::of(1);
+    let cluster = Cluster::on(&net);
+    net.hosts[0].enter_thread();
+    let node = &cluster.manager;
+    let image = image_tar(node.directory(), "nginx", &guest("hello_http"));
+    node.wsw(&["load", "-i", &image.to_string_lossy()]).ok();
+    let directory = node.directory().join("shop");
+    std::fs::create_dir(&directory).unwrap();
+    let text = std::fs::read_to_string(wsw_tidy::root().join(README)).unwrap();
+    for (name, content) in shown_files(&text) {
+        std::fs::write(directory.join(name), content).unwrap();
+    }
+    let (_, rest) = text.split_once("```sh\n").unwrap();
+    let (script, _) = rest.split_once("```").unwrap();
+    let script = script.replace("curl ", "curl --fail ");
+    let mut shell = node.client(Path::new("bash"), &["-ec", &script]);
+    shell
+        .current_dir(&directory)
+        .env("PATH", search_path(&[Path::new(*WSW)]))
+        .env("no_proxy", "*");
+    run(&mut shell).ok();
+}
 
 #[test]
 fn application_is_deployed_backed_up_updated_and_rolled_back() {

@@ -5,9 +5,8 @@
 
 use crate::harness::containers::{config, docker_save, system};
 use crate::harness::{
-    Home, Node, Prerequisite, WSW, docker_compose, free_tcp_port, free_udp_port,
-    give_to_ordinary_user, guest, image_tar, is_root, link_plugins, newest_docker, ordinary_user,
-    processes_below, require, run, until,
+    Home, Node, WSW, docker_compose, free_tcp_port, free_udp_port, give_to_ordinary_user, guest,
+    image_tar, is_root, link_plugins, newest_docker, ordinary_user, processes_below, run, until,
 };
 use crate::manual::search_path;
 use serde_json::json;
@@ -66,7 +65,7 @@ const ROOT_ONLY: [&str; 7] = [
     "docker run ",
     "wsw exec tool",
     "docker compose",
-    "http://127.0.0.1:8082/",
+    "--retry-all-errors",
     "network create app",
     "--network app",
 ];
@@ -81,9 +80,8 @@ const IMAGES: [&str; 2] = ["nginx:alpine", "postgres:17"];
 /// Files that a reader has and no page shows.
 const TEXTS: [&str; 4] = ["keys.env", "schema.sql", "web.conf", "new-password.txt"];
 
-/// Pages with a test of their own: one starts and stops a daemon, the other waits for updates.
-const README: &str = "README.md";
-const TUTORIAL: &str = "docs/start/tutorial.md";
+/// It has tests of its own, because it starts and stops a daemon and uses the gateway's ports.
+pub(crate) const README: &str = "README.md";
 
 fn page(name: &str) -> String {
     std::fs::read_to_string(wsw_tidy::root().join(name)).expect("the page exists")
@@ -176,7 +174,6 @@ fn commands_of_all_pages_work_in_order() {
     for (_, text) in pages().iter().filter(|(name, _)| {
         ![
             README,
-            TUTORIAL,
             crate::deploy_manual::PAGE,
             crate::moving_manual::COMPOSE_PAGE,
         ]
@@ -219,32 +216,6 @@ fn commands_of_all_pages_work_in_order() {
     assert!(unused.is_empty(), "no command has these parts: {unused:?}");
 }
 
-#[test]
-fn tutorial_prints_what_it_shows() {
-    require!(Prerequisite::Root);
-    let node = Node::swarm();
-    let directory = prepare(&node);
-    node.wsw(&["tag", "alpine", "busybox"]).ok();
-    let text = with_free_ports(&page(TUTORIAL), &[("8080", free_tcp_port().to_string())]);
-    for (name, content) in shown_files(&text) {
-        std::fs::write(directory.join(name), content).expect("the directory is writable");
-    }
-    let mut compared = 0;
-    for line in text.lines().filter_map(|line| line.strip_prefix("    ")) {
-        let mut shell = node.client(Path::new("bash"), &["-c", line]);
-        shell
-            .current_dir(&directory)
-            .env("PATH", search_path(&[Path::new(*WSW)]))
-            .env("no_proxy", "*");
-        let output = run(&mut shell).ok();
-        if let Some((_, expected)) = line.split_once("# prints: ") {
-            assert_eq!(output.trim_end(), expected, "{line}");
-            compared += 1;
-        }
-    }
-    assert!(compared > 0, "the page shows no output");
-}
-
 /// Command line in an ordinary user's session, with `wsw` on the search path.
 fn shell(home: &Path, line: &str) -> Command {
     let (binary, user) = ordinary_user(home);
@@ -271,9 +242,10 @@ fn first_commands_work_in_an_empty_directory() {
     }
     give_to_ordinary_user(home.path());
     let text = page(README);
-    let (_, section) = text.split_once("## Try it\n").expect("the heading exists");
+    let heading = "## WebAssembly without root\n";
+    let (_, section) = text.split_once(heading).expect("the heading exists");
     let section = section.split("\n## ").next().unwrap_or_default();
-    let ports = ["8443", "8081"].map(|typed| (typed, free_tcp_port().to_string()));
+    let ports = [("8443", free_tcp_port().to_string())];
     let up = format!(
         "wsw up --listen-addr 127.0.0.1:{} && printf 'http-port: off\\nhttps-port: {}' | wsw config create wsw-gateway -",
         free_udp_port(),
@@ -281,9 +253,6 @@ fn first_commands_work_in_an_empty_directory() {
     );
     let mut answers = 0;
     for command in code(section).into_iter().flat_map(commands) {
-        if command.is_empty() || command.starts_with("cargo ") || command.starts_with("make ") {
-            continue;
-        }
         let line = match command {
             "wsw up" => up.clone(),
             command => with_free_ports(command, &ports),
