@@ -390,7 +390,7 @@ pub struct ClusterSpec {
     pub task_history_limit: i64,
     /// Value of `swarm init`, kept for display; wsw takes snapshots by size.
     pub snapshot_interval: u64,
-    /// Interval of a worker's heartbeats; after three missed ones the node is down.
+    /// A worker sends two heartbeats in each period, and is down after three periods without one.
     pub heartbeat_period: Nanos,
     /// Lifetime of a node certificate. SwarmKit: 90 days.
     pub node_cert_expiry: Nanos,
