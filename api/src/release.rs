@@ -20,7 +20,8 @@ use std::sync::Arc;
 pub const KEPT_RELEASES: usize = 10;
 /// Services of one release: each decision about it looks at all of them.
 pub const MAX_RELEASE_SERVICES: usize = 1_000;
-/// Time without progress after which a release fails, unless its user sets another one.
+/// Time without progress after which a release fails, unless its user sets another one. The total time
+/// has no limit, because a slow pull or migration is no failure.
 pub const DEFAULT_TIMEOUT: Nanos = 600 * SECOND;
 
 /// [`Failure::message`] of a release that a user has ended.

@@ -412,7 +412,7 @@ impl Default for ClusterSpec {
             },
             task_history_limit: 5,
             snapshot_interval: 10_000,
-            // SwarmKit: 5 s (DESIGN section 6)
+            // SwarmKit: 5 s
             heartbeat_period: SECOND,
             node_cert_expiry: 2_160 * 3_600 * SECOND,
             autolock: false,

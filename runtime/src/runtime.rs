@@ -136,7 +136,8 @@ impl Runtime {
         self.payloads.close();
     }
 
-    /// Fetches the images of the tasks that will follow a volume to this node.
+    /// Fetches the images of the tasks that will follow a volume to this node. They are unpacked or
+    /// compiled only when the tasks start.
     pub async fn fetch_images(&self, volume: &str) -> Result<()> {
         for image in self.volumes.images(volume) {
             task_image::by_name(&self.images, &image.name, image.auth).await?;

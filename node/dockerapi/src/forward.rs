@@ -1,5 +1,6 @@
 //! Requests that another node answers: those of a manager for a task elsewhere, and those of a worker's
 //! tools about the swarm.
+//! That node serves them as HTTP with its own handlers, so local and remote requests have one implementation.
 //!
 //! Owns: the client's side of HTTP between nodes, and the copying of upgraded connections.
 //! Invariants: a request is sent once. A stream that breaks off never looks complete to the client.

@@ -1,7 +1,8 @@
 //! Mounts of the daemon's [API sockets](wsw_api::api_socket) and directories in place of Docker's.
 //!
 //! Owns: the test for Docker, and the repair of these mounts. A mount shows the socket of one daemon
-//! process, so the next one replaces it in each running container.
+//! process, so the next one replaces it in each running container. This needs no help from the net shim,
+//! which may have exited or be of an earlier version.
 
 use crate::container_files::open_of_process;
 use crate::executor::TaskRequest;

@@ -1,4 +1,5 @@
 //! The shadow of a volume: a copy on the same node, for a backup to read while tasks go on writing.
+//! Each backup makes a new one, so it takes space only while that backup runs.
 //!
 //! Owns: a mirror through a pipe, and the thread of its receiver.
 

@@ -2,6 +2,7 @@
 //!
 //! Invariants: a request of which no byte was written is offered until a task takes it, or its time is
 //! up. After that only one with a safe method and no body is sent again: once, before any response.
+//! `PUT` and `DELETE` are idempotent, but they are writes, so they are not repeated.
 
 use crate::balance::{Service, Task, WAKE_INTERVAL};
 use crate::body::{Payload, Refusal};

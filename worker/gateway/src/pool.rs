@@ -1,4 +1,5 @@
-//! Idle connections to one task.
+//! Idle connections to one task. Each Wasm task has its own pool too, although many share a shim, so that
+//! balancing and sticky cookies work as for containers.
 //!
 //! Invariant: a connection is reused only for less time than servers commonly keep it open, so that
 //! they rarely close it under a request.

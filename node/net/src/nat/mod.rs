@@ -6,6 +6,7 @@
 //! ```
 //! Each such node gets a local *proxy* socket, whose address stands for it. Datagrams to it go through
 //! the leader at first, and directly once pings pass both routers; connections notice neither.
+//! Both paths pass the daemons at both ends. The leader forwards plain UDP datagrams, in its daemon too.
 //!
 //! Owns: the handling of all packets and offers.
 //! Invariants: the leader forwards only between nodes with a session, and never has the keys of what it

@@ -1,4 +1,5 @@
-//! The checks whose results the leader gets, as problems in the node's description.
+//! The checks whose results the leader gets, as problems in the node's description. Every manager can read
+//! them there. Each node also judges the errors of routes at its own gateway.
 //!
 //! Invariant: no text has a number that changes, or each check would be a write to the log.
 

@@ -145,7 +145,8 @@ fn random<const N: usize>() -> io::Result<[u8; N]> {
     Ok(bytes)
 }
 
-/// Digest of the names and properties in a tree, in the order of a walk.
+/// Digest of the names and properties in a tree, in the order of a walk. It omits the content, which
+/// QUIC protects between nodes.
 struct TreeDigest(Context);
 
 impl TreeDigest {

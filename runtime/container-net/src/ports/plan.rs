@@ -2,6 +2,7 @@
 //!
 //! Invariant: the kernel cannot offer a refused connection to another task, so a task of a service
 //! gets connections only once it listens. Until then the worker's listener holds them.
+//! Connections to a container that has crashed are refused until its rule is removed.
 
 use crate::interface::OpenPort;
 use std::collections::{BTreeMap, BTreeSet};

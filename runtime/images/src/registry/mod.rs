@@ -1,5 +1,8 @@
 //! The client of registries (the OCI distribution protocol).
 //!
+//! It uses `reqwest` directly, because `oci-client` 0.18 takes neither client certificates nor rules for
+//! redirects, and cannot resume an upload.
+//!
 //! ```text
 //! session    one repository: plain HTTP or TLS, login, manifests     token       bearer tokens for a 401
 //! downloads  blobs: resumed, verified, each downloaded once          upload      blobs to a registry, resumed

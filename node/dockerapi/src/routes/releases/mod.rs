@@ -175,7 +175,8 @@ async fn store_objects(
     Ok((after, again))
 }
 
-/// Gives a second node the new images that only this one has. Returns warnings.
+/// Gives a second node the new images that only this one has. Returns warnings. Other nodes need no copy
+/// in advance, because `start-first` keeps the old task until the new one has its image.
 async fn spread(call: &Call, view: &Store, trial: &Trial) -> Vec<String> {
     let mut new = BTreeMap::new();
     for spec in trial.parts.iter().filter_map(|part| part.spec.as_ref()) {
