@@ -8,6 +8,7 @@
 //! Owns: the task that compares, and the leader's answers.
 //! Invariants: checksums are compared only between equal versions, and for the same index. No entry is
 //! written for a comparison, so an idle swarm stays idle.
+//! A follower that is so far behind that Raft sends it a snapshot takes that without a comparison.
 //! Never: changes the files of Raft (`raft::divergence`).
 
 use crate::forward::Leadership;

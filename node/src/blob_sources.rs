@@ -281,7 +281,7 @@ async fn ask(
 #[async_trait]
 impl Peers for PeerImages {
     /// Managers first, and workers only if no manager has the name: a worker must not override an
-    /// image that the managers have.
+    /// image that the managers have. Within each group, the image that was tagged last wins.
     async fn named(&self, name: &str) -> Option<PeerName> {
         let (managers, workers): (Vec<Source>, Vec<Source>) = self
             .known()

@@ -149,7 +149,8 @@ pub fn repository(
 }
 
 /// Refuses a backup that could displace the snapshots of another swarm. Only the repository of the state
-/// shows whose a place is, so the volumes wait until that has taken a snapshot.
+/// shows whose a place is, so the volumes wait until that has taken a snapshot. For the same reason, a swarm
+/// that was restored as a copy never writes to a repository that a volume's own labels name.
 pub fn check_writable(view: &Store, name: &str, repository: &Repository) -> Result<(), String> {
     let is_below = |to: &str| url(to, name) == repository.url;
     let is_shared = view.backup_settings().to.is_some_and(is_below);

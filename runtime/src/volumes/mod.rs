@@ -254,7 +254,7 @@ impl Volumes {
             .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))
     }
 
-    /// Disk space of a volume's files on this node.
+    /// Disk space of a volume's files on this node. Those of an external volume are not counted.
     pub async fn size(&self, name: &str) -> Result<u64> {
         if self.lock().is_external(name) {
             return Ok(0);

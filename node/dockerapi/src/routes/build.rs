@@ -1,5 +1,5 @@
 //! Classic builds: `POST /build` with a tar as its body or the address of a git repository,
-//! and `/build/cancel`.
+//! and `/build/cancel`. Progress is text also with `version=2`, for which dockerd sends BuildKit's traces.
 //!
 //! Owns: unpacking the context, the stream of JSON lines, the logins of `X-Registry-Config`.
 //! Invariants: an error in front of the first line is an HTTP error, a later one is the last line; a

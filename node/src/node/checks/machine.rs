@@ -10,7 +10,9 @@ use wsw_api::problem::FILE_SYSTEM;
 use wsw_api::problem::Warning;
 use wsw_settings::Paths;
 
-/// Oldest kernel with every feature in the table of `docs/start/install.md`.
+/// Oldest kernel with every feature in the table of `docs/start/install.md`. Landlock came with 5.13,
+/// `mount_setattr` and ID-mapped mounts with 5.12, `PIDFD_NONBLOCK` and overlayfs' `volatile` with 5.10,
+/// `openat2` with 5.6, and `inet` NAT with 5.2.
 const OLDEST_KERNEL: (u32, u32) = (5, 13);
 /// A file system is nearly full from the first percentage of its bytes or inodes on, until it is below the
 /// second.

@@ -38,7 +38,8 @@ const NEXT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// client would reset the connection, and with it the response.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Silence before the first probe, time between probes, and their number: a connection to a container
-/// or node that has vanished is reset after 30 s.
+/// or node that has vanished is reset after 30 s. One with unacknowledged bytes gets no probes, and lasts
+/// until the kernel stops retransmitting: 15 minutes by default.
 const KEEPALIVE: (Duration, Duration, u32) = (Duration::from_secs(10), Duration::from_secs(5), 4);
 
 /// Sets the options of a socket to a container or to another node. Without probes, a client would

@@ -51,6 +51,7 @@ impl Bootstrap {
 
 /// Returns the protobuf message `BootstrapParams`, which shims after containerd 2.3 read on standard
 /// input in place of their flags. `events` is the daemon's socket, and `binary` its executable.
+/// This protocol is tested only with a stand-in for such a shim.
 pub(crate) fn parameters(id: &str, namespace: &str, events: &Path, binary: &Path) -> Vec<u8> {
     let mut message = Empty::new();
     let [events, binary] = [events, binary].map(|path| path.as_os_str().as_encoded_bytes());
