@@ -1,7 +1,8 @@
 //! Commands of the manual, run as they are written: those of all pages in their order on one node,
 //! and the first ones of a new user without any daemon.
 //!
-//! A page's files are its code blocks with a file name. Published ports are replaced by free ones.
+//! A page's files are its code blocks with a file name. Published ports are replaced by free ones, and
+//! public domains by private ones.
 
 use crate::harness::containers::{config, docker_save, system};
 use crate::harness::{
@@ -90,7 +91,8 @@ fn page(name: &str) -> String {
 fn with_free_ports(text: &str, ports: &[(&str, String)]) -> String {
     // `-p 8080:80`, `"8081:80"` and `http://127.0.0.1:8080/`, but not the target in `-p 9000:8080`.
     let delimiters = [(" ", ":"), ("\"", ":"), (":", "/")];
-    let mut text = text.to_owned();
+    // For a public domain the node would order a certificate from Let's Encrypt.
+    let mut text = text.replace("example.com", "example.test");
     for (typed, free) in ports {
         for (before, after) in delimiters {
             let pattern = format!("{before}{typed}{after}");
