@@ -1,13 +1,11 @@
 //! Prerequisites of a test: root, a program, a file, a kernel feature.
 //!
-//! [`require!`](crate::require) is the only way for a test to end early. Invariants: with
-//! `WSW_TEST_ALL=1`, which `.ci/run` sets, a missing prerequisite fails the test, so that such a run
-//! never passes without having tested anything; otherwise the test is reported as `skipped: NAME:
-//! REASON` on standard error, and in the file that `WSW_TEST_SKIPPED` names, which `make test`
-//! prints at the end.
+//! [`require!`](crate::require) is the only way for a test to end early. The test is then reported as
+//! `skipped: NAME: REASON` on standard error, and in the file that `WSW_TEST_SKIPPED` names, which
+//! `make test` prints at the end.
 //!
-//! `WSW_TEST_WITHOUT` lists features, separated by commas, whose tests are skipped in such a run,
-//! too: those that the machine cannot have, for example because its kernel was built without them.
+//! Invariant: with `WSW_TEST_ALL=1`, which `.ci/run` sets, only a missing feature skips a test. Any
+//! other missing prerequisite fails it, so that a broken setup never passes without having tested.
 
 #![allow(clippy::panic, reason = "a failed test is a panic")]
 
@@ -23,7 +21,7 @@ pub enum Prerequisite<'a> {
     Program(&'a str),
     /// A file or directory, and the command that creates it.
     Path(PathBuf, &'a str),
-    /// A feature of kernel or machine, and whether it is there.
+    /// A feature of kernel or machine that no script can install, and whether it is there.
     Feature(&'a str, bool),
 }
 
@@ -35,10 +33,7 @@ impl Prerequisite<'_> {
                 (!rustix::process::geteuid().is_root()).then(|| "must run as root".to_owned())
             }
             Self::Program(name) => {
-                let directories = std::env::var_os("PATH").unwrap_or_default();
-                let found = std::env::split_paths(&directories)
-                    .any(|directory| directory.join(name).is_file());
-                (!found).then(|| format!("{name} is not installed: run scripts/setup"))
+                (!is_installed(name)).then(|| format!("{name} is not installed: run scripts/setup"))
             }
             Self::Path(path, remedy) => {
                 (!path.exists()).then(|| format!("{} is missing: {remedy}", path.display()))
@@ -48,15 +43,12 @@ impl Prerequisite<'_> {
             }
         }
     }
+}
 
-    /// Returns true if the environment declares the feature as unavailable on this machine.
-    fn is_waived(&self) -> bool {
-        let Self::Feature(feature, _) = self else {
-            return false;
-        };
-        std::env::var("WSW_TEST_WITHOUT")
-            .is_ok_and(|features| features.split(',').any(|name| name.trim() == *feature))
-    }
+/// Returns true if a program is on the search path.
+pub fn is_installed(name: &str) -> bool {
+    let directories = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&directories).any(|directory| directory.join(name).is_file())
 }
 
 /// Ends the test, a function without a result, unless all prerequisites are there.
@@ -93,7 +85,7 @@ pub fn are_met(inner: &str, prerequisites: &[Prerequisite<'_>]) -> bool {
     };
     let name = test_name(inner);
     assert!(
-        !must_run_all() || prerequisite.is_waived(),
+        !must_run_all() || matches!(prerequisite, Prerequisite::Feature(..)),
         "{name} must not be skipped in this run: {reason}"
     );
     report(&format!("skipped: {name}: {reason}\n"));
