@@ -5,6 +5,7 @@
 
 use crate::harness::containers::{INFINITE, infinite, node_with_image};
 use crate::harness::{Node, Prerequisite, Root, Setup, require};
+use wsw_test_support::prerequisites::is_installed;
 
 /// Prints the container's profile and tries to mount a file system, which capabilities and system
 /// call filter permit.
@@ -15,9 +16,9 @@ const PROBE: &str =
 const OWN: &str = "mkdir /tmp/p && mount -t proc proc /tmp/p && echo 1 >/tmp/p/sys/vm/overcommit_ratio && echo written || echo refused";
 
 fn apparmor() -> Prerequisite<'static> {
-    let enabled = std::fs::read_to_string("/sys/module/apparmor/parameters/enabled")
-        .is_ok_and(|text| text.trim() == "Y");
-    Prerequisite::Feature("apparmor", enabled)
+    // Containers and minimal systems often have the kernel's part alone.
+    let is_enabled = std::path::Path::new("/sys/kernel/security/apparmor").is_dir();
+    Prerequisite::Feature("apparmor", is_enabled && is_installed("apparmor_parser"))
 }
 
 fn logs(node: &Node, service: &str) -> String {

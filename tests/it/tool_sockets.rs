@@ -189,20 +189,16 @@ fn prometheus_on_a_worker_finds_tasks() {
 
 #[test]
 fn dockers_path_leads_to_the_daemon() {
-    require!(Root);
-    if [
+    let docker = [
         "/var/run/docker.sock",
         "/usr/bin/dockerd",
         "/usr/sbin/dockerd",
-    ]
-    .iter()
-    .any(|it| Path::new(it).exists())
-    {
-        require!(Prerequisite::Path(
-            "/a machine without Docker".into(),
-            "Docker is installed"
-        ));
-    }
+    ];
+    let is_free = !docker.iter().any(|path| Path::new(path).exists());
+    require!(
+        Root,
+        Prerequisite::Feature("free path for Docker's socket", is_free)
+    );
     let mut swarm = Place::Local.swarm();
     let mount = "--mount type=bind,src=/var/run/docker.sock,dst=/var/run/docker.sock";
     swarm

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 fn require_rclone() -> [Prerequisite<'static>; 3] {
-    let device = Prerequisite::Path("/dev/fuse".into(), "load the module fuse");
+    let device = Prerequisite::Feature("fuse", fs::File::open("/dev/fuse").is_ok());
     [
         Prerequisite::Program("rclone"),
         Prerequisite::Program("fusermount3"),

@@ -11,7 +11,6 @@ use super::wait::{WAIT_TIMEOUT, until_value};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use wsw_test_support::prerequisites::Prerequisite;
@@ -32,7 +31,7 @@ const LIMIT: &str = "5";
 /// Kernel feature that containers in overlay networks need. Machines that are containers themselves
 /// may lack its file.
 pub fn tun() -> Prerequisite<'static> {
-    Prerequisite::Feature("tun", Path::new("/dev/net/tun").exists())
+    Prerequisite::Feature("tun", std::fs::File::open("/dev/net/tun").is_ok())
 }
 
 /// Creates a service of [`SERVER`].

@@ -132,7 +132,7 @@ fn transfers_pass_a_wire_that_got_narrower() {
 }
 
 fn tun() -> Prerequisite<'static> {
-    Prerequisite::Path("/dev/net/tun".into(), "load the kernel module `tun`")
+    Prerequisite::Feature("tun", File::open("/dev/net/tun").is_ok())
 }
 
 /// Transfers over IPv4 and IPv6. `wire` is the packet size between the nodes, whose keys say that it is
