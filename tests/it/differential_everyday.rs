@@ -2,7 +2,7 @@
 
 use crate::harness::differential::{Difference, Engine, Results, compare};
 use crate::harness::{
-    Prerequisite, Root, conda_program, free_tcp_port, link_plugins, require, run,
+    Root, conda_program, free_tcp_port, has_conda_programs, link_plugins, require, run,
 };
 use serde_json::json;
 use std::process::Command;
@@ -93,9 +93,6 @@ fn cases(engine: &Engine) -> Results {
 
 #[test]
 fn newest_clients_get_dockerds_results() {
-    require!(
-        Root,
-        Prerequisite::Path(conda_program("docker"), "run scripts/setup")
-    );
+    require!(Root, has_conda_programs());
     compare("everyday", DIFFERENCES, cases);
 }

@@ -3,18 +3,15 @@
 
 use crate::harness::containers::{INFINITE, infinite};
 use crate::harness::{
-    Node, Prerequisite, Registry, Root, Setup, conda_program, link_plugins, require, run,
+    Node, Registry, Root, Setup, conda_program, has_conda_programs, link_plugins, require, run,
     until_value,
 };
 use serde_json::Value;
 
 #[test]
 fn new_functions_work() {
+    require!(Root, has_conda_programs());
     let client = conda_program("docker");
-    require!(
-        Root,
-        Prerequisite::Path(client.clone(), "run scripts/setup")
-    );
     // The registry is on loopback, which needs no exception from the daemon's proxy.
     let node = Node::swarm_with(Setup {
         env: vec![("NO_PROXY".into(), String::new())],

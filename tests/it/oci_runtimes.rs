@@ -90,7 +90,7 @@ fn check_like_runc(node: &Node) {
 #[test]
 fn newest_runtimes_behave_alike() {
     let [crun, runc] = ["crun", "runc"].map(harness::conda_program);
-    require!(Root, Prerequisite::Path(crun.clone(), "run scripts/setup"));
+    require!(Root, harness::has_conda_programs());
     for (name, path, other) in [("crun", crun, "runc"), ("runc", runc, "crun")] {
         let start = format!("exec {} \"$@\"", path.display());
         let (node, _programs) = node_with(&[(name, &start), (other, "exit 1")], &[]);

@@ -108,6 +108,15 @@ pub fn conda_program(name: &str) -> std::path::PathBuf {
     cache().expect("HOME is set").join("newest/bin").join(name)
 }
 
+/// Prerequisite of tests with [`conda_program`], which `scripts/setup` fetches only with micromamba.
+pub fn has_conda_programs() -> Prerequisite<'static> {
+    let client = conda_program("docker");
+    match client.exists() || wsw_test_support::prerequisites::is_installed("micromamba") {
+        true => Prerequisite::Path(client, "run scripts/setup"),
+        false => Prerequisite::Feature("micromamba", false),
+    }
+}
+
 /// Shim of containerd 2, which implements version 3 of the Task API.
 pub fn newer_shim() -> std::path::PathBuf {
     let directory = cache().expect("HOME is set");
