@@ -192,6 +192,15 @@ wsw_binary() {
   realpath "${WSW:-$CARGO_TARGET_DIR/debug/wsw}"
 }
 
+# Prints the path of a released version's compressed binary; fails if there is none.
+released_binary() { # COMMIT
+  local file
+  for file in {"${WSW_RELEASES:-$cache/releases}","$cache/releases"}/"$1/wsw-$(uname -m).zst"; do
+    [ ! -f "$file" ] || { echo "$file" && return; }
+  done
+  return 1
+}
+
 # Target of the default toolchain.
 host_target() { rustc -vV | sed -n 's/^host: //p'; }
 

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 for_each_kind!(updates_kills_and_upgrades_lose_no_request);
-for_each_release!(routes_reach_containers_of_a_released_worker);
+for_each_release!(has_binary: routes_reach_containers_of_a_released_worker);
 
 /// Clients with persistent TLS connections, which never repeat a request that may have arrived.
 #[derive(Default)]

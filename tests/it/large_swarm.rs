@@ -14,7 +14,7 @@ use wsw_node::transport::UnknownCluster;
 /// Nodes that fill the first worker's group.
 const FILLERS: usize = 128;
 
-for_each_release!(released_worker_reaches_other_groups);
+for_each_release!(has_binary: released_worker_reaches_other_groups);
 
 /// Starts a manager and a worker, and fills their group with nodes that never begin a session.
 fn full_group() -> Cluster {

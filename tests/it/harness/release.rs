@@ -1,8 +1,9 @@
 //! The released versions that later ones stay compatible with: their binaries, and data roots that
 //! they wrote.
 //!
-//! They are no part of the source tree: `WSW_RELEASES` names their directory, by default
-//! `../shared/releases` beside the checkout. Invariant: nothing is written there.
+//! They are no part of the source tree. Each has a directory named after its commit, in the directory
+//! that `WSW_RELEASES` names or in `releases` of the cache, where `scripts/build-releases` puts the
+//! binaries. Invariant: tests write nothing there.
 
 use super::raft_log::SWITCHED;
 use super::{Net, Node, Prerequisite, Setup, WAN};
@@ -13,6 +14,8 @@ use wsw_planner::Encoding;
 
 /// Port of the nodes that wrote the data roots.
 const PORT: u16 = 2377;
+/// Environment variable that names a directory of releases.
+const RELEASES_VARIABLE: &str = "WSW_RELEASES";
 
 /// A released version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,36 +26,57 @@ pub enum Version {
 }
 
 /// Makes a test for each released version of each of these functions, which take the [`Version`].
+/// Functions that need no data roots follow `has_binary:`.
 macro_rules! for_each_release {
-    ($($test:ident),+ $(,)?) => {
-        $crate::harness::for_each_release!(@module v0_1, V0_1, $($test),+);
-        $crate::harness::for_each_release!(@module v0_2, V0_2, $($test),+);
-        $crate::harness::for_each_release!(@module v0_3, V0_3, $($test),+);
-    };
-    (@module $module:ident, $version:ident, $($test:ident),+) => {
+    (@module $module:ident, $version:ident, $needs:ident, $($test:ident),+) => {
         mod $module {
             use $crate::harness::{Prerequisite, Root, Version, require};
             $(#[test]
             fn $test() {
                 let version = Version::$version;
-                require!(version.is_present(), Root, Prerequisite::Program("zstd"));
+                require!(version.$needs(), Root, Prerequisite::Program("zstd"));
                 super::$test(version);
             })+
         }
+    };
+    ($needs:ident: $($test:ident),+) => {
+        $crate::harness::for_each_release!(@module v0_1, V0_1, $needs, $($test),+);
+        $crate::harness::for_each_release!(@module v0_2, V0_2, $needs, $($test),+);
+        $crate::harness::for_each_release!(@module v0_3, V0_3, $needs, $($test),+);
+    };
+    ($($test:ident),+ $(,)?) => {
+        $crate::harness::for_each_release!(is_present: $($test),+);
     };
 }
 pub(crate) use for_each_release;
 
 impl Version {
-    /// Directory with the files of the release, named after its commit.
-    fn source(self) -> PathBuf {
-        let default = || wsw_tidy::root().join("../shared/releases");
-        let releases = std::env::var_os("WSW_RELEASES").map_or_else(default, PathBuf::from);
-        releases.join(match self {
+    /// Commit that was released. `scripts/build-releases` reads these lines.
+    fn commit(self) -> &'static str {
+        match self {
             Self::V0_1 => "d232055",
             Self::V0_2 => "212c550",
             Self::V0_3 => "8863677",
-        })
+        }
+    }
+
+    /// Path of a file of the release. If it is missing, the first path at which it was expected.
+    fn file(self, name: &str) -> PathBuf {
+        let cached = super::cache().expect("HOME is set").join("releases");
+        let cached = cached.join(self.commit()).join(name);
+        let Some(directory) = std::env::var_os(RELEASES_VARIABLE) else {
+            return cached;
+        };
+        let named = Path::new(&directory).join(self.commit()).join(name);
+        if named.exists() || !cached.exists() {
+            named
+        } else {
+            cached
+        }
+    }
+
+    fn packed_binary(self) -> PathBuf {
+        self.file(&format!("wsw-{}.zst", std::env::consts::ARCH))
     }
 
     /// Version that its binary reports.
@@ -71,16 +95,35 @@ impl Version {
         }
     }
 
-    /// Prerequisite of tests with this version, whose files a checkout alone does not have.
+    /// Prerequisite of tests with the binary of this version.
+    pub fn has_binary(self) -> Prerequisite<'static> {
+        let what = "binary of this release: `make test-long PART=releases` builds it";
+        release_file(self.packed_binary(), what)
+    }
+
+    /// Prerequisite of tests with the binary and the data roots of this version.
     pub fn is_present(self) -> Prerequisite<'static> {
-        let remedy = "set WSW_RELEASES to the directory of the releases";
-        Prerequisite::Path(self.source(), remedy)
+        let archive = self.file("one-manager.tar.zst");
+        if archive.exists() {
+            return self.has_binary();
+        }
+        release_file(archive, "data roots of this release: set WSW_RELEASES")
     }
 
     /// Contents of a text file of the release.
     pub fn text(self, name: &str) -> String {
-        let file = self.source().join(name);
+        let file = self.file(name);
         std::fs::read_to_string(&file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+    }
+}
+
+/// A checkout alone has no releases, so their tests are skipped. A run that names their directory
+/// expects all files, and must not pass without them.
+fn release_file(file: PathBuf, what: &'static str) -> Prerequisite<'static> {
+    if std::env::var_os(RELEASES_VARIABLE).is_some() {
+        Prerequisite::Path(file, "complete or unset WSW_RELEASES")
+    } else {
+        Prerequisite::Feature(what, file.exists())
     }
 }
 
@@ -107,7 +150,7 @@ impl Release {
     /// Unpacks the data roots of an archive.
     pub fn unpack(version: Version, archive: &str) -> Self {
         let Self { directory, .. } = Self::empty(version);
-        let packed = version.source().join(format!("{archive}.tar.zst"));
+        let packed = version.file(&format!("{archive}.tar.zst"));
         let mut tar = Command::new("tar");
         succeed(
             tar.args(["--zstd", "--xattrs", "--xattrs-include=*", "-xf"])
@@ -122,7 +165,7 @@ impl Release {
     pub fn binary(&self) -> PathBuf {
         let file = self.directory.path().join("wsw");
         let mut zstd = Command::new("zstd");
-        let packed = self.version.source().join("wsw-x86_64.zst");
+        let packed = self.version.packed_binary();
         succeed(zstd.args(["-q", "-d"]).arg(packed).arg("-o").arg(&file));
         let executable = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(&file, executable).expect("the file is the test's own");
