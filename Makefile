@@ -1,5 +1,5 @@
 # Each target runs a script in scripts/, which documents the details.
-.PHONY: demo check test test-long stress lint guests bench fuzz vm release dist
+.PHONY: demo check test test-long stress lint guests client bench fuzz vm release dist
 
 demo:            ## the demo, in a temporary directory (KEEP=1 leaves the node running)
 	@scripts/demo
@@ -21,6 +21,9 @@ lint:            ## check, and clippy on all targets and on the smallest build
 
 guests:          ## the WebAssembly examples: guest-examples/target/<target>/release/*.wasm
 	@scripts/guests
+
+client:          ## on macOS, builds and tries the client; elsewhere, type-checks it for macOS
+	@scripts/check-client
 
 bench:           ## the figures of docs/reference/performance.md, on this machine; then this version beside the last release
 	@scripts/bench
