@@ -183,11 +183,12 @@ without_checksums() { env -u RUSTC_BOOTSTRAP -u CARGO_UNSTABLE_CHECKSUM_FRESHNES
 # so they are linted without a second pass.
 test_cargo() { RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings cargo "$@"; }
 
-# Prints the path of the binary: the one that WSW names, else a debug build.
+# Prints the path of the binary: the one that WSW names, else a debug build that the tests reuse. Cargo
+# gives dependencies the features that they have in tests only if it also builds a test or an example.
 wsw_binary() {
   if [ -z "${WSW:-}" ]; then
     say "building wsw"
-    cargo build -q --locked -p wsw >&2 || return
+    test_cargo build -q --locked --workspace --bin wsw --example client >&2 || return
   fi
   realpath "${WSW:-$CARGO_TARGET_DIR/debug/wsw}"
 }
