@@ -100,6 +100,9 @@ other_apt() {
   "$program" "${options[@]}" "$@"
 }
 
+# Debian release of this machine.
+codename=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release 2>/dev/null) || true
+
 # unpack_deb SUITE PACKAGE[=VERSION] DIRECTORY: fetches a package and unpacks it in DIRECTORY; installs
 # nothing.
 unpack_deb() {
@@ -112,17 +115,26 @@ unpack_deb() {
   return $result
 }
 
+# Replaces a directory of the cache with some files of a package, and drops its other files.
+fetch_files() { # DIRECTORY SUITE PACKAGE FILE…
+  local directory=$cache/$1 result=0
+  say "fetching $3 of $2"
+  rm -rf "$directory" "$directory.part" && mkdir -p "$directory"
+  unpack_deb "$2" "$3" "$directory.part" && env -C "$directory.part" mv -t "$directory" "${@:4}" || result=1
+  rm -rf "$directory.part"
+  return $result
+}
+
 # Unpacks Docker's engine from Debian's development suite in the cache directory, for comparisons.
 engine_programs=$cache/dockerd-newest
 fetch_dockerd() {
-  local codename directory=$engine_programs.part
+  local directory=$engine_programs.part
   [ ! -x "$engine_programs/usr/sbin/dockerd" ] || return 0
   say "fetching Docker's engine"
   rm -rf "$directory"
   unpack_deb sid docker.io "$directory" || return 1
   # The engine redirects the DNS queries of containers with iptables; names of services do not
   # resolve without it. Installing the package would create these links.
-  codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
   unpack_deb "$codename" iptables "$directory" || return 1
   ln -s xtables-nft-multi "$directory/usr/sbin/iptables"
   ln -s xtables-nft-multi "$directory/usr/sbin/ip6tables"
@@ -132,7 +144,7 @@ fetch_dockerd() {
 # Installs the ssh client, and unpacks the server in the cache directory: its package would start a service.
 fetch_sshd() {
   install_packages openssh-client libwrap0
-  [ -x "$cache/sshd/usr/sbin/sshd" ] || unpack_deb "$(. /etc/os-release && echo "$VERSION_CODENAME")" openssh-server "$cache/sshd"
+  [ -x "$cache/sshd/usr/sbin/sshd" ] || unpack_deb "$codename" openssh-server "$cache/sshd"
   id sshd >/dev/null 2>&1 || useradd --system --no-create-home sshd
   mkdir -p /run/sshd
 }
@@ -144,10 +156,9 @@ fetch_conda() { # DIRECTORY PACKAGE…
 
 # Unpacks firewalld, ufw and iptables in the cache directory. Installing them would start a firewall.
 fetch_firewalls() {
-  local codename package directory=$cache/firewalls
+  local package directory=$cache/firewalls
   install_packages dbus-daemon dbus-system-bus-common polkitd python3-dbus python3-gi
   [ ! -d "$directory" ] || return 0
-  codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
   for package in firewalld python3-{firewall,nftables} ufw iptables libip{4,6}tc2 libnfnetlink0 libnetfilter-conntrack3; do
     unpack_deb "$codename" "$package" "$directory.part" || return 1
   done
