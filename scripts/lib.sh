@@ -28,6 +28,12 @@ wait_until() { # COMMAND…: repeats it until it succeeds, for at most $wait_lim
 
 # Cargo's binaries are often missing from the PATH of CI machines.
 case ":$PATH:" in *":${CARGO_HOME:-$HOME/.cargo}/bin:"*) ;; *) PATH=${CARGO_HOME:-$HOME/.cargo}/bin:$PATH ;; esac
+# The toolchain of rust-toolchain.toml, also for builds outside the checkout. A machine that lacks it and
+# cannot download it uses its default one.
+if [ -z "${RUSTUP_TOOLCHAIN:-}" ] && have rustup; then
+  RUSTUP_TOOLCHAIN=$(cd "$root" && rustc -V >/dev/null && rustup show active-toolchain || rustup default) || true
+  export RUSTUP_TOOLCHAIN=${RUSTUP_TOOLCHAIN%% *}
+fi
 # `scripts/setup` builds cargo-nextest there if the machine has none that is new enough.
 export PATH=$cache/nextest/bin:$PATH
 
