@@ -12,10 +12,11 @@ say() { printf '== %s\n' "$*" >&2; }
 die() { printf '%s: %s\n' "${0##*/}" "$*" >&2; exit 1; }
 have() { command -v "$1" >/dev/null 2>&1; }
 
-# Reports a check that cannot run on this machine, as `require!` does for tests.
-skip() { # "WHAT: REASON"
+# Report a check that cannot run on this machine, as `require!` does for tests. `skip` fails in CI.
+list_as_skipped() { echo "skipped: $1" | tee -a "${WSW_TEST_SKIPPED:-/dev/null}" >&2; } # "WHAT: REASON"
+skip() {
   [ "${WSW_TEST_ALL:-}" != 1 ] || die "must not be skipped in this run: $1"
-  echo "skipped: $1" | tee -a "${WSW_TEST_SKIPPED:-/dev/null}" >&2
+  list_as_skipped "$1"
 }
 
 wait_until() { # COMMAND…: repeats it until it succeeds, for at most $wait_limit seconds
@@ -159,6 +160,9 @@ fetch_sshd() {
 fetch_conda() { # DIRECTORY PACKAGE…
   [ -d "$cache/$1/bin" ] || { have micromamba && micromamba create -y -q -p "$cache/$1" -c conda-forge "${@:2}" >&2; }
 }
+
+# Prints the path of a program: the installed one, else that of conda-forge; fails if there is neither.
+find_tool() { command -v "$1" || { fetch_conda "$1" "$1" && echo "$cache/$1/bin/$1"; }; } # NAME
 
 # Unpacks firewalld, ufw and iptables in the cache directory. Installing them would start a firewall.
 fetch_firewalls() {
