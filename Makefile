@@ -1,5 +1,5 @@
 # Each target runs a script in scripts/, which documents the details.
-.PHONY: demo check test test-long stress lint guests client bench fuzz vm release dist
+.PHONY: demo check test test-long stress lint guests client book bench fuzz vm release dist
 
 demo:            ## the demo, in a temporary directory (KEEP=1 leaves the node running)
 	@scripts/demo
@@ -16,7 +16,7 @@ test-long:       ## everything that is too slow for `make test`; PART=NAME runs 
 stress:          ## repeats the tests with TEST=WORD in their name, with a busy CPU and a slow disk (RUNS=50)
 	@scripts/stress $(TEST)
 
-lint:            ## check, and clippy on all targets and on the smallest build
+lint:            ## check, clippy on all targets and on the smallest build, and the other linters
 	@scripts/lint
 
 guests:          ## the WebAssembly examples: guest-examples/target/<target>/release/*.wasm
@@ -24,6 +24,9 @@ guests:          ## the WebAssembly examples: guest-examples/target/<target>/rel
 
 client:          ## on macOS, builds and tries the client; elsewhere, type-checks it for macOS
 	@scripts/check-client
+
+book:            ## the manual as a site with search, in target/book
+	@scripts/book
 
 bench:           ## the figures of docs/reference/performance.md, on this machine; then this version beside the last release
 	@scripts/bench
