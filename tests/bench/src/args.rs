@@ -39,6 +39,15 @@ pub enum Command {
         #[arg(long, value_name = "FILE")]
         output: PathBuf,
     },
+    /// Draw the figures of wsw beside those of other programs
+    Bars {
+        /// Rows that `scripts/bench` has recorded
+        #[arg(value_name = "FILE")]
+        file: PathBuf,
+        /// File for the SVG picture
+        #[arg(long, value_name = "FILE")]
+        output: PathBuf,
+    },
     /// Become a manager of `wsw-bench swarm`
     #[command(hide = true)]
     Manager {

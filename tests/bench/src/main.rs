@@ -14,6 +14,7 @@ mod address;
 mod api;
 mod args;
 mod assignments;
+mod bars;
 mod bench;
 mod client;
 mod directory;
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
     let done = match Cli::parse().command {
         Command::Swarm(options) => block_on(swarm::run(*options)),
         Command::Plot { files, output } => plot::run(&files, &output),
+        Command::Bars { file, output } => bars::run(&file, &output),
         Command::Manager { command } => session::become_manager(&command),
         Command::Nodes => {
             session::begin();

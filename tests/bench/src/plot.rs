@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 /// Width of the picture, and of its margins at the left and right.
-const WIDTH: f64 = 720.0;
+pub const WIDTH: f64 = 720.0;
 const LEFT: f64 = 60.0;
 const RIGHT: f64 = 20.0;
 /// Height of a diagram, of the title above it, and of the numbers below it.
@@ -19,7 +19,7 @@ const NUMBERS: f64 = 40.0;
 /// Height of a line of the legend.
 const LINE: f64 = 18.0;
 /// Colours that people with any colour vision can tell apart.
-const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00"];
+pub const COLOURS: [&str; 5] = ["#0072b2", "#d55e00", "#009e73", "#cc79a7", "#e69f00"];
 
 /// Figure that is drawn: its name, which of its values, and the text of the legend.
 type Series = (&'static str, &'static str, &'static str);
@@ -142,10 +142,14 @@ fn picture(mut runs: Vec<Run>) -> String {
     let latency = diagram(0.0, "Latency at full load, ms", &LATENCY, &runs);
     let below = height(&LATENCY);
     let cost = diagram(below, "Cost for all managers together", &COST, &runs);
-    let height = below + height(&COST);
+    svg(below + height(&COST), &(latency + &cost))
+}
+
+/// Whole picture around its elements.
+pub fn svg(height: f64, elements: &str) -> String {
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {WIDTH} {height}\" font-family=\"sans-serif\" font-size=\"12\">\n\
-         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n{latency}{cost}</svg>\n"
+         <rect width=\"100%\" height=\"100%\" fill=\"white\"/>\n{elements}</svg>\n"
     )
 }
 
@@ -188,7 +192,8 @@ fn diagram(top: f64, title: &str, series: &[Series], runs: &[Run]) -> String {
     parts.concat()
 }
 
-fn text(x: f64, y: f64, anchor: &str, text: &str) -> String {
+pub fn text(x: f64, y: f64, anchor: &str, text: &str) -> String {
+    let text = text.replace('&', "&amp;").replace('<', "&lt;");
     format!("<text x=\"{x:.1}\" y=\"{y:.1}\" text-anchor=\"{anchor}\">{text}</text>\n")
 }
 
