@@ -21,10 +21,9 @@ const DESCRIPTORS_OF_SHIM: u64 = 8;
 /// Descriptors of the daemon for everything else: clients, published ports, connections on their
 /// way to a task.
 const DESCRIPTORS_OF_DAEMON: u64 = 512;
-/// Memory of a sleeping command with its part of the daemon (`docs/reference/performance.md`).
+/// Memory of a sleeping command with its part of the daemon, as measured with 10,000 of them.
 const MEMORY_OF_TASK: u64 = 64 << 10;
-/// Memory of a shim without tasks (`docs/reference/performance.md`). Full shims of 64-bit binaries share it
-/// among thousands of tasks.
+/// Memory of a shim without tasks. Full shims of 64-bit binaries share it among thousands of tasks.
 const MEMORY_OF_SHIM: u64 = 20 << 20;
 /// Addresses that a 32-bit shim has for its tasks: 3 GiB, less what binary, compiled code and
 /// fragmentation take, and what guests allocate.
