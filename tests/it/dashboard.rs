@@ -2,10 +2,10 @@
 //! logs and changes. `scripts/test-page` tests the page itself in a browser.
 
 use crate::harness::containers::INFINITE;
-use crate::harness::gateway::{Kind, Site, Visitor, create, for_each_kind};
+use crate::harness::gateway::{Kind, Site, Visitor, create};
 use crate::harness::{
-    Client, Follow, Node, Setup, WSW, free_tcp_port, guest, guest_path, has, until, until_value,
-    wat,
+    Client, Follow, Node, Setup, WSW, for_each_kind, free_tcp_port, guest, guest_path, has, until,
+    until_value, wat,
 };
 use std::path::Path;
 

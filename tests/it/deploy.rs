@@ -1,11 +1,11 @@
 //! `wsw deploy`: builds, plans, releases and their rollback.
 
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::overlay::Container;
 use crate::harness::project::Project;
 use crate::harness::{
-    self, Cluster, Load, Net, Node, Root, Setup, WSW, guest, newest_docker, require, run,
-    run_with_input, sized, until_value, wait_body,
+    self, Cluster, Load, Net, Node, Root, Setup, WSW, for_each_kind, guest, newest_docker, require,
+    run, run_with_input, sized, until_value, wait_body,
 };
 use serde_json::Value;
 use std::net::SocketAddr;

@@ -1,8 +1,10 @@
 //! `wsw deploy` keeps what Compose keeps, and no ordinary command gives a volume two writers.
 
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Node, Prerequisite::Program, Root, require, run, until_value};
+use crate::harness::{
+    Cluster, Node, Prerequisite::Program, Root, for_each_kind, require, run, until_value,
+};
 use std::path::Path;
 
 for_each_kind!(

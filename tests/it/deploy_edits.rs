@@ -1,8 +1,8 @@
 //! Edits of a project that no update of its services leads to. Requires root.
 
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Net, wait_body};
+use crate::harness::{Cluster, Net, for_each_kind, wait_body};
 use std::net::SocketAddr;
 
 for_each_kind!(ports_modes_and_networks_change_and_come_back);

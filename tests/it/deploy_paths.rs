@@ -1,8 +1,10 @@
 //! Writable paths of a project with a daemon on another machine: they become volumes. Requires root.
 
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Node, Root, Run, require, run, run_for, sized, until_value};
+use crate::harness::{
+    Cluster, Node, Root, Run, for_each_kind, require, run, run_for, sized, until_value,
+};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -1,10 +1,9 @@
 //! Routes of the gateway, their options, and what operators see of them.
 
-use crate::harness::gateway::{
-    Kind, Site, Visitor, create, for_each_kind, gateways, listed, plain, store,
-};
+use crate::harness::gateway::{Kind, Site, Visitor, create, gateways, listed, plain, store};
 use crate::harness::{
-    Follow, Node, Root, Setup, free_tcp_port, guest_path, require, run, until, until_value,
+    Follow, Node, Root, Setup, for_each_kind, free_tcp_port, guest_path, require, run, until,
+    until_value,
 };
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response};

@@ -1,8 +1,9 @@
 //! The gateway with wrong labels, hostile clients and broken tasks.
 
-use crate::harness::gateway::{Kind, Site, Visitor, for_each_kind, gateways, plain, store};
+use crate::harness::gateway::{Kind, Site, Visitor, gateways, plain, store};
 use crate::harness::{
-    Client, Root, Setup, connect_from, memory_kib, require, sized, until, until_value,
+    Client, Root, Setup, connect_from, for_each_kind, memory_kib, require, sized, until,
+    until_value,
 };
 use parking_lot::Mutex;
 use std::io::{BufRead, BufReader, Write};

@@ -1,9 +1,10 @@
 //! Certificates of routes: from pebble, an ACME authority for tests, and from secrets.
 
 use crate::harness::acme::{Fault, Pebble, client_of, pebble};
-use crate::harness::gateway::{Kind, Site, Visitor, create, for_each_kind, listed, store};
+use crate::harness::gateway::{Kind, Site, Visitor, create, listed, store};
 use crate::harness::{
-    Cluster, Managers, Net, Node, Root, guest_path, require, run, sized, stays, until, until_value,
+    Cluster, Managers, Net, Node, Root, for_each_kind, guest_path, require, run, sized, stays,
+    until, until_value,
 };
 use serde_json::{Value, json};
 use std::process::Command;

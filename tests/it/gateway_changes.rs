@@ -1,8 +1,9 @@
 //! Requests through the gateway while tasks, the daemon and the gateway itself are replaced.
 
-use crate::harness::gateway::{Kind, Site, Visitor, for_each_kind, gateways};
+use crate::harness::gateway::{Kind, Site, Visitor, gateways};
 use crate::harness::{
-    Cluster, Net, Release, Setup, Version, for_each_release, kill_and_wait, sized, until_value,
+    Cluster, Net, Release, Setup, Version, for_each_kind, for_each_release, kill_and_wait, sized,
+    until_value,
 };
 use bytes::Bytes;
 use http::Request;

@@ -1,9 +1,9 @@
 //! Log drivers with a receiver, and receivers that are away.
 
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::{
-    Authority, Client, Cluster, Node, Root, Setup, free_tcp_port, guest, require, sized,
-    until_value,
+    Authority, Client, Cluster, Node, Root, Setup, for_each_kind, free_tcp_port, guest, require,
+    sized, until_value,
 };
 use parking_lot::Mutex;
 use serde_json::Value;

@@ -1,7 +1,9 @@
 //! Log drivers with the real rsyslog and journald, which `make test-long PART=receivers` provides.
 
-use crate::harness::gateway::{Kind, for_each_kind};
-use crate::harness::{Follow, cache, free_tcp_port, free_udp_port, run, until, until_value};
+use crate::harness::gateway::Kind;
+use crate::harness::{
+    Follow, cache, for_each_kind, free_tcp_port, free_udp_port, run, until, until_value,
+};
 use crate::log_drivers::{node, print};
 use std::process::Command;
 

@@ -1,8 +1,8 @@
 //! `docker attach` with input, with every client: services with open standard input, terminals with
 //! size and detach keys, signals, and a restart of the daemon.
 
-use crate::harness::place::{Place, Swarm, for_each_place};
-use crate::harness::{self, Follow, Node, WSW, clients, on_a_terminal, until};
+use crate::harness::place::{Place, Swarm};
+use crate::harness::{self, Follow, Node, WSW, clients, for_each_place, on_a_terminal, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

@@ -1,8 +1,8 @@
 //! `docker cp` with every client: docker's rules for source and destination, owners, and archives
 //! through pipes.
 
-use crate::harness::place::{Place, for_each_place};
-use crate::harness::{self, Follow, Node, Run, WSW, clients, run, run_with_input};
+use crate::harness::place::Place;
+use crate::harness::{self, Follow, Node, Run, WSW, clients, for_each_place, run, run_with_input};
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};

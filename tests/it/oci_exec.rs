@@ -2,8 +2,10 @@
 //! concurrent commands.
 
 use crate::harness::containers::contained;
-use crate::harness::place::{Place, for_each_place};
-use crate::harness::{Node, Run, clients, on_a_terminal, run, run_with_input, until, until_value};
+use crate::harness::place::Place;
+use crate::harness::{
+    Node, Run, clients, for_each_place, on_a_terminal, run, run_with_input, until, until_value,
+};
 use std::io::{Read, Write};
 use std::path::Path;
 

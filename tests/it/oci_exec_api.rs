@@ -1,8 +1,8 @@
 //! Commands in containers over the Engine API: events and refused requests, and exit codes after
 //! the end of the client, the container or the daemon.
 
-use crate::harness::place::{Place, for_each_place};
-use crate::harness::{self, Follow, Node, WSW, until};
+use crate::harness::place::Place;
+use crate::harness::{self, Follow, Node, WSW, for_each_place, until};
 use serde_json::{Value, json};
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;

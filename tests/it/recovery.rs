@@ -1,11 +1,11 @@
 //! One repository for everything: its faults, and the way back after the loss of all machines.
 
 use crate::harness::containers::INFINITE;
-use crate::harness::gateway::{Kind, Visitor, create, for_each_kind, store};
+use crate::harness::gateway::{Kind, Visitor, create, store};
 use crate::harness::inbox::{Inbox, hurried};
 use crate::harness::{
     Cluster, Follow, Net, Node, Prerequisite::Program, Root, Run, Setup, SmallDisk, WSW, Workload,
-    require, run, until_value,
+    for_each_kind, require, run, until_value,
 };
 use std::fs;
 use std::path::Path;

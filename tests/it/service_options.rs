@@ -2,12 +2,12 @@
 //! and `start`.
 
 use crate::harness::containers::{container_of, infinite};
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::overlay::Container;
 use crate::harness::project::Project;
 use crate::harness::{
-    Cluster, Net, Node, Root, Setup, free_tcp_port, get_from, guest_path, newest_docker, require,
-    run, until, until_value, wait_body,
+    Cluster, Net, Node, Root, Setup, for_each_kind, free_tcp_port, get_from, guest_path,
+    newest_docker, require, run, until, until_value, wait_body,
 };
 use serde_json::json;
 use std::net::SocketAddr;

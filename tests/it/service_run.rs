@@ -1,9 +1,11 @@
 //! `wsw service run`. Requires root.
 
-use crate::harness::gateway::{Kind, for_each_kind};
+use crate::harness::gateway::Kind;
 use crate::harness::overlay::tun;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Net, Node, Root, WSW, require, run_with_input, ssh, until_value};
+use crate::harness::{
+    Cluster, Net, Node, Root, WSW, for_each_kind, require, run_with_input, ssh, until_value,
+};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::CommandExt;

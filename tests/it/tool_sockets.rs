@@ -1,8 +1,8 @@
 //! API sockets in containers: the read-only one for tools, and the one in place of Docker's.
 
 use crate::harness::containers::INFINITE;
-use crate::harness::place::{Place, Swarm, for_each_place};
-use crate::harness::{Follow, Response};
+use crate::harness::place::{Place, Swarm};
+use crate::harness::{Follow, Response, for_each_place};
 use crate::harness::{
     Node, Prerequisite, Root, docker_clients, get, guest_path, over_unix, prometheus, require, run,
     until, until_value,

@@ -1,7 +1,7 @@
 //! `wsw volume import` and `export`. Requires root.
 
-use crate::harness::gateway::{Kind, for_each_kind};
-use crate::harness::{Cluster, Node, Root, WSW, require, run, until_value};
+use crate::harness::gateway::Kind;
+use crate::harness::{Cluster, Node, Root, WSW, for_each_kind, require, run, until_value};
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};

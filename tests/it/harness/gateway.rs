@@ -31,25 +31,6 @@ pub enum Kind {
     Wasm,
 }
 
-/// Makes a test for each [`Kind`] of each of these functions, which take it.
-macro_rules! for_each_kind {
-    ($($test:ident),+ $(,)?) => {
-        $crate::harness::gateway::for_each_kind!(@module containers, Container, $($test),+);
-        $crate::harness::gateway::for_each_kind!(@module wasm, Wasm, $($test),+);
-    };
-    (@module $module:ident, $kind:ident, $($test:ident),+) => {
-        mod $module {
-            use $crate::harness::{Root, gateway::Kind, programs::programs, require};
-            $(#[test]
-            fn $test() {
-                require!(Root, programs());
-                super::$test(Kind::$kind);
-            })+
-        }
-    };
-}
-pub(crate) use for_each_kind;
-
 /// A swarm whose clients are on the manager's host.
 pub struct Site {
     pub cluster: Cluster,

@@ -9,25 +9,6 @@ pub enum Place {
     Remote,
 }
 
-/// Makes a test for each [`Place`] of each of these functions, which take it.
-macro_rules! for_each_place {
-    ($($test:ident),+ $(,)?) => {
-        $crate::harness::place::for_each_place!(@module local, Local, $($test),+);
-        $crate::harness::place::for_each_place!(@module remote, Remote, $($test),+);
-    };
-    (@module $module:ident, $place:ident, $($test:ident),+) => {
-        mod $module {
-            use $crate::harness::{Root, place::Place, require};
-            $(#[test]
-            fn $test() {
-                require!(Root);
-                super::$test(Place::$place);
-            })+
-        }
-    };
-}
-pub(crate) use for_each_place;
-
 /// A swarm with one node for tasks. It stands for its manager, to which clients connect.
 pub struct Swarm(pub Cluster);
 

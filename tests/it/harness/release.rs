@@ -25,31 +25,6 @@ pub enum Version {
     V0_3,
 }
 
-/// Makes a test for each released version of each of these functions, which take the [`Version`].
-/// Functions that need no data roots follow `has_binary:`.
-macro_rules! for_each_release {
-    (@module $module:ident, $version:ident, $needs:ident, $($test:ident),+) => {
-        mod $module {
-            use $crate::harness::{Prerequisite, Root, Version, require};
-            $(#[test]
-            fn $test() {
-                let version = Version::$version;
-                require!(version.$needs(), Root, Prerequisite::Program("zstd"));
-                super::$test(version);
-            })+
-        }
-    };
-    ($needs:ident: $($test:ident),+) => {
-        $crate::harness::for_each_release!(@module v0_1, V0_1, $needs, $($test),+);
-        $crate::harness::for_each_release!(@module v0_2, V0_2, $needs, $($test),+);
-        $crate::harness::for_each_release!(@module v0_3, V0_3, $needs, $($test),+);
-    };
-    ($($test:ident),+ $(,)?) => {
-        $crate::harness::for_each_release!(is_present: $($test),+);
-    };
-}
-pub(crate) use for_each_release;
-
 impl Version {
     /// Commit that was released. `scripts/build-releases` reads these lines.
     fn commit(self) -> &'static str {
