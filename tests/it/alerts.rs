@@ -127,103 +127,111 @@ receivers:
     );
 }
 
-#[test]
-fn failing_receivers_delay_no_other_and_show_no_secrets() {
-    let (manager, inbox) = (Node::swarm_with(hurried(Setup::default())), Inbox::start());
-    let answers = [
-        ("all", "200 OK"),
-        ("broken", "500 Internal Server Error"),
-        ("busy", "429 Too Many Requests\r\nretry-after: 240"),
-        ("hanging", ""),
-        ("moved", "307 Temporary Redirect\r\nlocation: /elsewhere"),
-    ];
-    let mut config = "heartbeat: {secret: beat}\nreceivers:\n".to_owned();
-    for (name, status) in answers {
-        inbox.answer(name, status);
-        inbox.address(&manager, name);
-        config += &format!("  {name}: {{format: webhook, secret: {name}}}\n");
-    }
-    configure(&manager, &inbox, &["beat"], &config);
-    break_service(&manager, "web", "");
-    inbox.wait("all", "no node can run web");
-    let busy = wait_count(&inbox, "busy", 2);
-    assert!(
-        busy[1].at - busy[0].at >= Duration::from_secs(2),
-        "{busy:?}"
-    );
-    let problem = manager.problem("broken", "receiver failing");
-    assert_eq!(problem["Reason"], "it answers 500 Internal Server Error");
-    inbox.wait_status(&problem, "open");
-    let beats = inbox.received("beat").len();
-    stays("no heartbeat", Duration::from_secs(2), || {
-        match inbox.received("beat").len() {
-            count if count <= beats + 1 => Ok(()),
-            count => Err(format!("{count} after {beats}")),
-        }
-    });
-    let refused = manager.line("alert test moved").failed();
-    assert!(
-        refused.contains("307") && inbox.received("elsewhere").is_empty(),
-        "{refused}"
-    );
-    store(&manager, "secret", "moved", "http://127.0.0.1:1/sesame");
-    let refused = manager.line("alert test moved").failed();
-    assert!(refused.contains("it refuses the connection"), "{refused}");
-    let told: Vec<String> = inbox
-        .received("all")
-        .into_iter()
-        .map(|it| it.body)
-        .collect();
-    let shown = [
-        refused,
-        manager.log(),
-        manager.line("alert ls").ok(),
-        told.concat(),
-    ]
-    .concat();
-    assert!(!shown.contains("sesame"), "{shown}");
+mod long {
+    use super::*;
 
-    answers
-        .iter()
-        .for_each(|(name, _)| inbox.answer(name, "200 OK"));
-    inbox.address(&manager, "moved");
-    let file = manager.directory().join("content");
-    manager
-        .fix(&problem, &[("FILE", &file.to_string_lossy())])
-        .ok();
-    inbox.wait_status(&problem, "resolved");
-    wait_count(&inbox, "beat", beats + 3);
+    #[test]
+    fn new_leader_repeats_only_what_was_not_recorded() {
+        let flags = WAN.map(str::to_owned).to_vec();
+        let node = |_| {
+            Cluster::apart_of(hurried(Setup {
+                flags: flags.clone(),
+                ..Setup::default()
+            }))
+        };
+        let (mut managers, inbox) = (Managers::with(3, node), Inbox::start());
+        let leader = managers.leader(0);
+        let (manager, other) = (&managers.nodes[leader], managers.others(leader)[0]);
+        inbox.subscribe(manager);
+        break_service(manager, "first", "");
+        let recorded = || manager.problem("first", "no node")["Messages"].clone();
+        until_value("the record", recorded, |it| it == "sent to all");
+        inbox.answer("all", "");
+        break_service(manager, "second", "");
+        inbox.wait("all", "no node can run second");
+        managers.nodes[leader].kill();
+        inbox.answer("all", "200 OK");
+        let recorded = || managers.nodes[other].problem("second", "no node")["Messages"].clone();
+        until_value("the record", recorded, |it| it == "sent to all");
+        let count = |words| {
+            inbox
+                .received("all")
+                .iter()
+                .filter(|it| it.body.contains(words))
+                .count()
+        };
+        assert_eq!(["run first", "run second"].map(count), [1, 2]);
+    }
 }
 
-#[test]
-fn new_leader_repeats_only_what_was_not_recorded() {
-    let flags = WAN.map(str::to_owned).to_vec();
-    let node = |_| {
-        Cluster::apart_of(hurried(Setup {
-            flags: flags.clone(),
-            ..Setup::default()
-        }))
-    };
-    let (mut managers, inbox) = (Managers::with(3, node), Inbox::start());
-    let leader = managers.leader(0);
-    let (manager, other) = (&managers.nodes[leader], managers.others(leader)[0]);
-    inbox.subscribe(manager);
-    break_service(manager, "first", "");
-    let recorded = || manager.problem("first", "no node")["Messages"].clone();
-    until_value("the record", recorded, |it| it == "sent to all");
-    inbox.answer("all", "");
-    break_service(manager, "second", "");
-    inbox.wait("all", "no node can run second");
-    managers.nodes[leader].kill();
-    inbox.answer("all", "200 OK");
-    let recorded = || managers.nodes[other].problem("second", "no node")["Messages"].clone();
-    until_value("the record", recorded, |it| it == "sent to all");
-    let count = |words| {
-        inbox
+mod strict {
+    use super::*;
+
+    #[test]
+    fn failing_receivers_delay_no_other_and_show_no_secrets() {
+        let (manager, inbox) = (Node::swarm_with(hurried(Setup::default())), Inbox::start());
+        let answers = [
+            ("all", "200 OK"),
+            ("broken", "500 Internal Server Error"),
+            ("busy", "429 Too Many Requests\r\nretry-after: 240"),
+            ("hanging", ""),
+            ("moved", "307 Temporary Redirect\r\nlocation: /elsewhere"),
+        ];
+        let mut config = "heartbeat: {secret: beat}\nreceivers:\n".to_owned();
+        for (name, status) in answers {
+            inbox.answer(name, status);
+            inbox.address(&manager, name);
+            config += &format!("  {name}: {{format: webhook, secret: {name}}}\n");
+        }
+        configure(&manager, &inbox, &["beat"], &config);
+        break_service(&manager, "web", "");
+        inbox.wait("all", "no node can run web");
+        let busy = wait_count(&inbox, "busy", 2);
+        assert!(
+            busy[1].at - busy[0].at >= Duration::from_secs(2),
+            "{busy:?}"
+        );
+        let problem = manager.problem("broken", "receiver failing");
+        assert_eq!(problem["Reason"], "it answers 500 Internal Server Error");
+        inbox.wait_status(&problem, "open");
+        let beats = inbox.received("beat").len();
+        stays("no heartbeat", Duration::from_secs(2), || {
+            match inbox.received("beat").len() {
+                count if count <= beats + 1 => Ok(()),
+                count => Err(format!("{count} after {beats}")),
+            }
+        });
+        let refused = manager.line("alert test moved").failed();
+        assert!(
+            refused.contains("307") && inbox.received("elsewhere").is_empty(),
+            "{refused}"
+        );
+        store(&manager, "secret", "moved", "http://127.0.0.1:1/sesame");
+        let refused = manager.line("alert test moved").failed();
+        assert!(refused.contains("it refuses the connection"), "{refused}");
+        let told: Vec<String> = inbox
             .received("all")
+            .into_iter()
+            .map(|it| it.body)
+            .collect();
+        let shown = [
+            refused,
+            manager.log(),
+            manager.line("alert ls").ok(),
+            told.concat(),
+        ]
+        .concat();
+        assert!(!shown.contains("sesame"), "{shown}");
+
+        answers
             .iter()
-            .filter(|it| it.body.contains(words))
-            .count()
-    };
-    assert_eq!(["run first", "run second"].map(count), [1, 2]);
+            .for_each(|(name, _)| inbox.answer(name, "200 OK"));
+        inbox.address(&manager, "moved");
+        let file = manager.directory().join("content");
+        manager
+            .fix(&problem, &[("FILE", &file.to_string_lossy())])
+            .ok();
+        inbox.wait_status(&problem, "resolved");
+        wait_count(&inbox, "beat", beats + 3);
+    }
 }

@@ -51,41 +51,6 @@ fn answers(directory: &Path, socket: &str) {
 }
 
 #[test]
-fn a_passed_socket_outlives_the_daemon() {
-    let home = Home::new();
-    let directory = home.path();
-    let listener = UnixListener::bind(directory.join("s")).expect("the directory is writable");
-    // A container with a bind mount sees the same socket under another name.
-    std::fs::hard_link(directory.join("s"), directory.join("mounted"))
-        .expect("both are in one directory");
-    let port = free_tcp_port().to_string();
-    let (tcp, second) = (
-        format!("tcp://127.0.0.1:{port}"),
-        format!("unix://{}", directory.join("second").display()),
-    );
-    let mut daemon = activated(directory, &listener, &["fd://", &tcp, &second]);
-    answers(directory, "mounted");
-    answers(directory, "second");
-    let wsw = |words: &[&str]| run(Command::new(*WSW).args(words));
-    assert!(wsw(&["-H", &tcp, "version"]).ok().contains("Server"));
-    // The peer process of the socket is the daemon, not the process that created it.
-    let host = format!("unix://{}", directory.join("s").display());
-    wsw(&["-H", &host, "down"]).ok();
-    assert!(daemon.wait().expect("it is a child process").success());
-    assert!(!directory.join("second").exists() && directory.join("s").exists());
-    assert!(
-        wsw(&["-H", &second, "version"])
-            .failed()
-            .contains("Cannot connect")
-    );
-
-    let mut daemon = activated(directory, &listener, &["fd://3"]);
-    answers(directory, "mounted");
-    daemon.kill().expect("it is a child process");
-    daemon.wait().expect("it is a child process");
-}
-
-#[test]
 fn rejects_unavailable_sockets_by_name() {
     let home = Home::new();
     let directory = home.path();
@@ -111,5 +76,44 @@ fn rejects_unavailable_sockets_by_name() {
             message.contains(&format!("-H {host}")) && message.contains(reason),
             "{message}"
         );
+    }
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn a_passed_socket_outlives_the_daemon() {
+        let home = Home::new();
+        let directory = home.path();
+        let listener = UnixListener::bind(directory.join("s")).expect("the directory is writable");
+        // A container with a bind mount sees the same socket under another name.
+        std::fs::hard_link(directory.join("s"), directory.join("mounted"))
+            .expect("both are in one directory");
+        let port = free_tcp_port().to_string();
+        let (tcp, second) = (
+            format!("tcp://127.0.0.1:{port}"),
+            format!("unix://{}", directory.join("second").display()),
+        );
+        let mut daemon = activated(directory, &listener, &["fd://", &tcp, &second]);
+        answers(directory, "mounted");
+        answers(directory, "second");
+        let wsw = |words: &[&str]| run(Command::new(*WSW).args(words));
+        assert!(wsw(&["-H", &tcp, "version"]).ok().contains("Server"));
+        // The peer process of the socket is the daemon, not the process that created it.
+        let host = format!("unix://{}", directory.join("s").display());
+        wsw(&["-H", &host, "down"]).ok();
+        assert!(daemon.wait().expect("it is a child process").success());
+        assert!(!directory.join("second").exists() && directory.join("s").exists());
+        assert!(
+            wsw(&["-H", &second, "version"])
+                .failed()
+                .contains("Cannot connect")
+        );
+
+        let mut daemon = activated(directory, &listener, &["fd://3"]);
+        answers(directory, "mounted");
+        daemon.kill().expect("it is a child process");
+        daemon.wait().expect("it is a child process");
     }
 }

@@ -1,11 +1,11 @@
 //! Image archives with invalid contents: blobs, indexes, manifests and configurations that contradict
 //! each other. Checked in the same way as those of `bad_archives`.
 
-use crate::bad_archives::{module, refused};
 use crate::harness::archive::{
     ARTIFACT_CONFIG, Layout, OCI_MANIFEST, WASM, entry, file, saved, tar_of,
 };
 use crate::harness::digest;
+use crate::strict::bad_archives::{module, refused};
 use serde_json::{Value, json};
 use tar::EntryType;
 

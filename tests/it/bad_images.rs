@@ -60,26 +60,6 @@ fn rejects_files_that_cannot_run() {
     refused(&node, &write("damaged.wasm", &damaged), &[]);
 }
 
-/// Code compiled elsewhere is native code and must never run, whatever its name.
-#[test]
-fn rejects_precompiled_code() {
-    let node = Node::swarm();
-    let input = std::fs::File::open(guest("sum")).expect("it is built");
-    let compiled = Command::new(*WSW)
-        .args(["wasm-compile", "--memory", "1000000000"])
-        .stdin(input)
-        .stderr(Stdio::inherit())
-        .output()
-        .expect("the binary starts");
-    assert!(
-        compiled.status.success() && compiled.stdout.starts_with(b"\x7fELF"),
-        "the compiler writes an artefact"
-    );
-    let file = node.directory().join("precompiled.wasm");
-    std::fs::write(&file, compiled.stdout).expect("the directory is writable");
-    refused(&node, &file, &["precompiled"]);
-}
-
 #[test]
 fn missing_images_reject_the_task() {
     let node = Node::swarm();
@@ -173,4 +153,28 @@ fn an_image_in_use_cannot_be_removed() {
         });
     }
     assert_eq!(node.wsw(&["image", "ls", "-q"]).ok(), "");
+}
+
+mod strict {
+    use super::*;
+
+    /// Code compiled elsewhere is native code and must never run, whatever its name.
+    #[test]
+    fn rejects_precompiled_code() {
+        let node = Node::swarm();
+        let input = std::fs::File::open(guest("sum")).expect("it is built");
+        let compiled = Command::new(*WSW)
+            .args(["wasm-compile", "--memory", "1000000000"])
+            .stdin(input)
+            .stderr(Stdio::inherit())
+            .output()
+            .expect("the binary starts");
+        assert!(
+            compiled.status.success() && compiled.stdout.starts_with(b"\x7fELF"),
+            "the compiler writes an artefact"
+        );
+        let file = node.directory().join("precompiled.wasm");
+        std::fs::write(&file, compiled.stdout).expect("the directory is writable");
+        refused(&node, &file, &["precompiled"]);
+    }
 }

@@ -46,48 +46,6 @@ fn read(json: &Path) -> Value {
 }
 
 #[test]
-fn measures_a_small_swarm() {
-    require!(Prerequisite::Path(
-        binary(),
-        "run `cargo build -p wsw-bench`"
-    ));
-    multiply_limits(SLOWER);
-    let parent = open_directory();
-    let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
-    let mut command = Command::new(binary());
-    command
-        .args(["swarm", "--managers", "3", "--nodes", "20", "--tasks", "20"])
-        .args(["--executor", "noop", "--nodes-per-process", "10"])
-        .args(["--raft-timing", "wan", "--idle-seconds", "0"])
-        .arg("--folder")
-        .arg(&directory)
-        .arg("--json")
-        .arg(&json);
-    let table = run(&mut command).ok();
-    assert!(table.contains("20 nodes joined and ready"), "{table}");
-    assert!(table.contains("(limit 20 s"), "{table}");
-
-    let found = read(&json);
-    assert_eq!(found["error"], Value::Null);
-    let figures = found["figures"].as_array().expect("it is a list");
-    let names: BTreeSet<&str> = figures
-        .iter()
-        .filter_map(|figure| figure["name"].as_str())
-        .collect();
-    for name in FIGURES {
-        assert!(names.contains(name), "{name} is missing: {table}");
-    }
-    let is_assigned = |figure: &&Value| figure["name"] == "scale.assigned";
-    let assigned = figures.iter().find(is_assigned).expect("it is there");
-    // The first task ran before the others were created.
-    assert!(assigned["count"].as_f64() >= Some(19.0), "{assigned}");
-
-    assert!(!directory.exists(), "the managers' directory is removed");
-    let left = processes_below(&directory);
-    assert!(left.is_empty(), "processes {left:?} still run");
-}
-
-#[test]
 fn an_interrupted_run_leaves_nothing() {
     require!(Prerequisite::Path(
         binary(),
@@ -122,6 +80,52 @@ fn an_interrupted_run_leaves_nothing() {
     for directory in nodes.iter().chain([&directory]) {
         assert!(!directory.exists(), "{} is removed", directory.display());
         let left = processes_below(directory);
+        assert!(left.is_empty(), "processes {left:?} still run");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn measures_a_small_swarm() {
+        require!(Prerequisite::Path(
+            binary(),
+            "run `cargo build -p wsw-bench`"
+        ));
+        multiply_limits(SLOWER);
+        let parent = open_directory();
+        let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
+        let mut command = Command::new(binary());
+        command
+            .args(["swarm", "--managers", "3", "--nodes", "20", "--tasks", "20"])
+            .args(["--executor", "noop", "--nodes-per-process", "10"])
+            .args(["--raft-timing", "wan", "--idle-seconds", "0"])
+            .arg("--folder")
+            .arg(&directory)
+            .arg("--json")
+            .arg(&json);
+        let table = run(&mut command).ok();
+        assert!(table.contains("20 nodes joined and ready"), "{table}");
+        assert!(table.contains("(limit 20 s"), "{table}");
+
+        let found = read(&json);
+        assert_eq!(found["error"], Value::Null);
+        let figures = found["figures"].as_array().expect("it is a list");
+        let names: BTreeSet<&str> = figures
+            .iter()
+            .filter_map(|figure| figure["name"].as_str())
+            .collect();
+        for name in FIGURES {
+            assert!(names.contains(name), "{name} is missing: {table}");
+        }
+        let is_assigned = |figure: &&Value| figure["name"] == "scale.assigned";
+        let assigned = figures.iter().find(is_assigned).expect("it is there");
+        // The first task ran before the others were created.
+        assert!(assigned["count"].as_f64() >= Some(19.0), "{assigned}");
+
+        assert!(!directory.exists(), "the managers' directory is removed");
+        let left = processes_below(&directory);
         assert!(left.is_empty(), "processes {left:?} still run");
     }
 }

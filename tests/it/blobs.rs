@@ -77,105 +77,114 @@ fn nodes_pass_a_managers_image_on() {
     }
 }
 
-#[test]
-fn all_nodes_find_a_workers_image_by_name() {
-    let cluster = Cluster::of(2);
-    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
-    load(
-        worker,
-        &image_tar(worker.directory(), "tick", &guest("tick")),
-    );
-    // Nothing listens at the address of this registry.
-    worker.wsw(&["tag", "tick", "127.0.0.1:1/tick:1"]).ok();
-    manager
-        .line("service create -q -d --name pinned --mode global 127.0.0.1:1/tick:1")
-        .ok();
-    manager.wait_running("pinned", 3);
-    let image =
-        manager.json("/services/pinned")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].clone();
-    assert!(
-        image
-            .as_str()
-            .is_some_and(|image| image.starts_with("127.0.0.1:1/tick:1@sha256:")),
-        "{image}"
-    );
-    manager
-        .line(
-            "service create -q -d --no-resolve-image --name by-tag --mode global \
+mod long {
+    use super::*;
+
+    #[test]
+    fn all_nodes_find_a_workers_image_by_name() {
+        let cluster = Cluster::of(2);
+        let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+        load(
+            worker,
+            &image_tar(worker.directory(), "tick", &guest("tick")),
+        );
+        // Nothing listens at the address of this registry.
+        worker.wsw(&["tag", "tick", "127.0.0.1:1/tick:1"]).ok();
+        manager
+            .line("service create -q -d --name pinned --mode global 127.0.0.1:1/tick:1")
+            .ok();
+        manager.wait_running("pinned", 3);
+        let image =
+            manager.json("/services/pinned")["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
+                .clone();
+        assert!(
+            image
+                .as_str()
+                .is_some_and(|image| image.starts_with("127.0.0.1:1/tick:1@sha256:")),
+            "{image}"
+        );
+        manager
+            .line(
+                "service create -q -d --no-resolve-image --name by-tag --mode global \
              127.0.0.1:1/tick:1",
-        )
-        .ok();
-    manager.wait_running("by-tag", 3);
-}
-
-#[test]
-fn a_transfer_survives_corrupted_and_dead_sources() {
-    let mut cluster = Cluster::of(3);
-    let archive = image_tar(
-        cluster.manager.directory(),
-        "large",
-        &large_guest(cluster.manager.directory(), BYTES, 2),
-    );
-    load(&cluster.manager, &archive);
-    cluster
-        .workers
-        .iter()
-        .for_each(|worker| load(worker, &archive));
-    // All nodes but one serve different bytes of the same length.
-    for node in [&cluster.manager, &cluster.workers[0]] {
-        let path = blob(node);
-        let mut bytes = std::fs::read(&path).unwrap();
-        bytes[BYTES / 2] ^= 1;
-        std::fs::remove_file(&path).unwrap();
-        std::fs::write(&path, bytes).unwrap();
+            )
+            .ok();
+        manager.wait_running("by-tag", 3);
     }
-    let late = Cluster::apart();
-    cluster.join(&late);
-    cluster
-        .manager
-        .line(&format!(
-            "service create -q -d --name there --constraint node.id=={} large:latest",
-            late.id()
-        ))
-        .ok();
-    // One of the two nodes with valid data dies during the transfer.
-    until("the first bytes", || {
-        let parts = std::fs::read_dir(late.data_root().join("images/downloads"))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let begun = parts
-            .into_iter()
-            .any(|part| part.metadata().is_ok_and(|data| data.len() > 0))
-            || !late.local().is_empty();
-        if begun { Ok(()) } else { Err(String::new()) }
-    });
-    cluster.workers[1].kill();
-    until("the task to run", || {
-        if late.local().len() == 1 {
-            Ok(())
-        } else {
-            Err(format!("{:?}", cluster.manager.tasks("there")))
+
+    #[test]
+    fn run_copies_an_image_that_only_another_node_has() {
+        let cluster = Cluster::of(1);
+        let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+        let registry = crate::harness::free_tcp_port();
+        let name = format!("127.0.0.1:{registry}/sum:1");
+        load(
+            manager,
+            &image_tar(manager.directory(), "sum", &guest("sum")),
+        );
+        manager.wsw(&["tag", "sum", &name]).ok();
+        for policy in ["never", "always"] {
+            worker.wsw(&["create", "--pull", policy, &name]).failed();
         }
-    });
-    assert!(late.log().contains("image copied from another node"));
+        let done = worker.wsw(&["run", "--rm", &name, "1", "41"]);
+        assert!(done.err.contains("sum:1 from node "), "{}", done.err);
+        assert!(done.ok().contains("42"));
+    }
 }
 
-#[test]
-fn run_copies_an_image_that_only_another_node_has() {
-    let cluster = Cluster::of(1);
-    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
-    let registry = crate::harness::free_tcp_port();
-    let name = format!("127.0.0.1:{registry}/sum:1");
-    load(
-        manager,
-        &image_tar(manager.directory(), "sum", &guest("sum")),
-    );
-    manager.wsw(&["tag", "sum", &name]).ok();
-    for policy in ["never", "always"] {
-        worker.wsw(&["create", "--pull", policy, &name]).failed();
+mod strict {
+    use super::*;
+
+    #[test]
+    fn a_transfer_survives_corrupted_and_dead_sources() {
+        let mut cluster = Cluster::of(3);
+        let archive = image_tar(
+            cluster.manager.directory(),
+            "large",
+            &large_guest(cluster.manager.directory(), BYTES, 2),
+        );
+        load(&cluster.manager, &archive);
+        cluster
+            .workers
+            .iter()
+            .for_each(|worker| load(worker, &archive));
+        // All nodes but one serve different bytes of the same length.
+        for node in [&cluster.manager, &cluster.workers[0]] {
+            let path = blob(node);
+            let mut bytes = std::fs::read(&path).unwrap();
+            bytes[BYTES / 2] ^= 1;
+            std::fs::remove_file(&path).unwrap();
+            std::fs::write(&path, bytes).unwrap();
+        }
+        let late = Cluster::apart();
+        cluster.join(&late);
+        cluster
+            .manager
+            .line(&format!(
+                "service create -q -d --name there --constraint node.id=={} large:latest",
+                late.id()
+            ))
+            .ok();
+        // One of the two nodes with valid data dies during the transfer.
+        until("the first bytes", || {
+            let parts = std::fs::read_dir(late.data_root().join("images/downloads"))
+                .into_iter()
+                .flatten()
+                .flatten();
+            let begun = parts
+                .into_iter()
+                .any(|part| part.metadata().is_ok_and(|data| data.len() > 0))
+                || !late.local().is_empty();
+            if begun { Ok(()) } else { Err(String::new()) }
+        });
+        cluster.workers[1].kill();
+        until("the task to run", || {
+            if late.local().len() == 1 {
+                Ok(())
+            } else {
+                Err(format!("{:?}", cluster.manager.tasks("there")))
+            }
+        });
+        assert!(late.log().contains("image copied from another node"));
     }
-    let done = worker.wsw(&["run", "--rm", &name, "1", "41"]);
-    assert!(done.err.contains("sum:1 from node "), "{}", done.err);
-    assert!(done.ok().contains("42"));
 }

@@ -105,38 +105,6 @@ fn second_build_takes_its_steps_from_the_cache() {
 }
 
 #[test]
-fn equal_stages_keep_their_own_files() {
-    require!(Root);
-    let node = node();
-    let file = b"FROM alpine AS a\nRUN cat /proc/sys/kernel/random/uuid > /id\n\
-        FROM alpine AS b\nRUN cat /proc/sys/kernel/random/uuid > /id\n\
-        FROM alpine\nCOPY --from=a /id /a\nCOPY --from=b /id /b\nRUN test -s /a && test -s /b\n";
-    let directory = context(&node, &[("Dockerfile", file)]);
-    build(&node, &directory, &["--no-cache"]).ok();
-}
-
-#[test]
-fn network_none_leaves_loopback_alone() {
-    require!(Root);
-    let node = node();
-    let file = b"FROM alpine\nRUN --network=none test ! -e /sys/class/net/eth0\n";
-    let directory = context(&node, &[("Dockerfile", file)]);
-    build(&node, &directory, &[]).ok();
-    let check = "test ! -e /sys/class/net/eth0";
-    let words = [
-        "run",
-        "--rm",
-        "--network",
-        "none",
-        BASE,
-        "/bin/sh",
-        "-c",
-        check,
-    ];
-    node.wsw(&words).ok();
-}
-
-#[test]
 fn killed_daemon_leaves_no_build() {
     require!(Root);
     let mut node = with_base(Node::start());
@@ -211,4 +179,40 @@ fn client_that_hangs_up_ends_its_build() {
         0 => Ok(()),
         left => Err(format!("{left} directories are left")),
     });
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn equal_stages_keep_their_own_files() {
+        require!(Root);
+        let node = node();
+        let file = b"FROM alpine AS a\nRUN cat /proc/sys/kernel/random/uuid > /id\n\
+        FROM alpine AS b\nRUN cat /proc/sys/kernel/random/uuid > /id\n\
+        FROM alpine\nCOPY --from=a /id /a\nCOPY --from=b /id /b\nRUN test -s /a && test -s /b\n";
+        let directory = context(&node, &[("Dockerfile", file)]);
+        build(&node, &directory, &["--no-cache"]).ok();
+    }
+
+    #[test]
+    fn network_none_leaves_loopback_alone() {
+        require!(Root);
+        let node = node();
+        let file = b"FROM alpine\nRUN --network=none test ! -e /sys/class/net/eth0\n";
+        let directory = context(&node, &[("Dockerfile", file)]);
+        build(&node, &directory, &[]).ok();
+        let check = "test ! -e /sys/class/net/eth0";
+        let words = [
+            "run",
+            "--rm",
+            "--network",
+            "none",
+            BASE,
+            "/bin/sh",
+            "-c",
+            check,
+        ];
+        node.wsw(&words).ok();
+    }
 }

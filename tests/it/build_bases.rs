@@ -16,46 +16,50 @@ fn build(node: &Node, dockerfile: &str, flags: &str) -> Run {
     ))
 }
 
-#[test]
-fn builds_never_take_a_workers_image_by_name() {
-    let cluster = Cluster::of(2);
-    let (manager, worker, other) = (&cluster.manager, &cluster.workers[0], &cluster.workers[1]);
-    let base = "FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
-    let id = build(worker, base, &format!("-q -t {NAME}")).ok();
-    let events = || {
-        worker.line(
+mod strict {
+    use super::*;
+
+    #[test]
+    fn builds_never_take_a_workers_image_by_name() {
+        let cluster = Cluster::of(2);
+        let (manager, worker, other) = (&cluster.manager, &cluster.workers[0], &cluster.workers[1]);
+        let base = "FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
+        let id = build(worker, base, &format!("-q -t {NAME}")).ok();
+        let events = || {
+            worker.line(
         "events --since 1 --until 0s -f type=image --format {{.Action}},{{.Actor.Attributes.name}}",
     ).ok()
-    };
-    let expected = format!("tag,{NAME}\ncreate,{id}");
-    until_value("the build's events", events, |text| *text == expected);
-    let on_top = format!("FROM {NAME}\nLABEL a=b\n");
-    let refused = |node: &Node, flags: &str| {
-        let error = build(node, &on_top, flags).failed();
-        assert!(error.contains("127.0.0.1:1"), "{error}");
-    };
-    refused(manager, "-q");
+        };
+        let expected = format!("tag,{NAME}\ncreate,{id}");
+        until_value("the build's events", events, |text| *text == expected);
+        let on_top = format!("FROM {NAME}\nLABEL a=b\n");
+        let refused = |node: &Node, flags: &str| {
+            let error = build(node, &on_top, flags).failed();
+            assert!(error.contains("127.0.0.1:1"), "{error}");
+        };
+        refused(manager, "-q");
 
-    // A service takes the image, and its task says from where.
-    let flags = "--name app --no-resolve-image --constraint node.role==manager";
-    manager
-        .line(&format!("service create -d {flags} {NAME}"))
-        .ok();
-    let messages = || {
-        let tasks = manager.line("service ps -q app").ok().replace('\n', " ");
+        // A service takes the image, and its task says from where.
+        let flags = "--name app --no-resolve-image --constraint node.role==manager";
         manager
-            .line(&format!("inspect -f {{{{.Status.Message}}}} {tasks}"))
-            .out
-    };
-    let origin = format!("started with the image from node {}", worker.id());
-    until_value("the image's origin", messages, |text| {
-        text.contains(&origin)
-    });
-    // The manager's copy is still the worker's image, until a user of the manager names it.
-    refused(manager, "-q");
-    refused(other, "-q");
-    manager.wsw(&["tag", NAME, NAME]).ok();
-    build(manager, &on_top, "-q").ok();
-    refused(other, "--pull");
-    build(other, &on_top, "-q").ok();
+            .line(&format!("service create -d {flags} {NAME}"))
+            .ok();
+        let messages = || {
+            let tasks = manager.line("service ps -q app").ok().replace('\n', " ");
+            manager
+                .line(&format!("inspect -f {{{{.Status.Message}}}} {tasks}"))
+                .out
+        };
+        let origin = format!("started with the image from node {}", worker.id());
+        until_value("the image's origin", messages, |text| {
+            text.contains(&origin)
+        });
+        // The manager's copy is still the worker's image, until a user of the manager names it.
+        refused(manager, "-q");
+        refused(other, "-q");
+        manager.wsw(&["tag", NAME, NAME]).ok();
+        build(manager, &on_top, "-q").ok();
+        refused(other, "--pull");
+        build(other, &on_top, "-q").ok();
+    }
 }

@@ -129,25 +129,6 @@ fn failed_builds_report_the_command() {
 }
 
 #[test]
-fn secrets_of_the_client_reach_their_step_alone() {
-    require!(Root, plugin());
-    let dockerfile = "FROM eon01/infinite\n\
-        RUN --mount=type=secret,id=key test \"$(cat /run/secrets/key)\" = hidden\n\
-        RUN test ! -s /run/secrets/key\n\
-        RUN --mount=type=ssh test -S \"$SSH_AUTH_SOCK\"\n\
-        RUN test -z \"$SSH_AUTH_SOCK\"\n";
-    let builds = Builds::new(&[("Dockerfile", dockerfile)]).with_base();
-    let secret = builds.node.directory().join("key");
-    std::fs::write(&secret, "hidden").expect("the directory is writable");
-    let flag = format!("id=key,src={}", secret.display());
-    let agent = builds.node.directory().join("agent");
-    let _agent = std::os::unix::net::UnixListener::bind(&agent).expect("the path is new");
-    let ssh = format!("default={}", agent.display());
-    let built = builds.build(&["--secret", &flag, "--ssh", &ssh]);
-    assert_eq!(built.code, 0, "{built}");
-}
-
-#[test]
 fn wasm_images_need_no_root() {
     require!(plugin());
     let dockerfile = "FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
@@ -289,4 +270,27 @@ fn the_build_cache_is_shown_and_removed() {
         .ok();
     let usage = builds.docker(&["buildx", "du", "--verbose"]).ok();
     assert!(!usage.contains(step), "{usage}");
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn secrets_of_the_client_reach_their_step_alone() {
+        require!(Root, plugin());
+        let dockerfile = "FROM eon01/infinite\n\
+        RUN --mount=type=secret,id=key test \"$(cat /run/secrets/key)\" = hidden\n\
+        RUN test ! -s /run/secrets/key\n\
+        RUN --mount=type=ssh test -S \"$SSH_AUTH_SOCK\"\n\
+        RUN test -z \"$SSH_AUTH_SOCK\"\n";
+        let builds = Builds::new(&[("Dockerfile", dockerfile)]).with_base();
+        let secret = builds.node.directory().join("key");
+        std::fs::write(&secret, "hidden").expect("the directory is writable");
+        let flag = format!("id=key,src={}", secret.display());
+        let agent = builds.node.directory().join("agent");
+        let _agent = std::os::unix::net::UnixListener::bind(&agent).expect("the path is new");
+        let ssh = format!("default={}", agent.display());
+        let built = builds.build(&["--secret", &flag, "--ssh", &ssh]);
+        assert_eq!(built.code, 0, "{built}");
+    }
 }

@@ -329,13 +329,6 @@ pub fn compare(docker: &Path, lines: &[&str]) {
 }
 
 #[test]
-fn output_equals_all_docker_clients() {
-    for docker in harness::docker_clients() {
-        compare(&docker, SAME_IN_ALL);
-    }
-}
-
-#[test]
 fn output_equals_the_newest_docker_client() {
     let newest = harness::newest_docker();
     compare(&newest, SAME_IN_NEWEST);
@@ -424,5 +417,16 @@ fn info_equals_docker() {
             theirs.iter().any(|line| line == part),
             "{part:?} in {theirs:#?}"
         );
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn output_equals_all_docker_clients() {
+        for docker in harness::docker_clients() {
+            compare(&docker, SAME_IN_ALL);
+        }
     }
 }

@@ -187,7 +187,7 @@ fn usage_of_all_nodes_is_added_up(kind: Kind) {
     );
 }
 
-for_each_kind!(usage_of_all_nodes_is_added_up);
+for_each_kind!(long: usage_of_all_nodes_is_added_up);
 
 #[test]
 fn only_one_token_changes_anything() {

@@ -1,10 +1,10 @@
 //! `wsw deploy` when something goes wrong: builds fail, users get in each other's way, processes die.
 
-use crate::deploy::{mixed_swarm, write_system};
 use crate::harness::project::Project;
 use crate::harness::{
     self, Follow, Managers, Node, Root, Setup, guest, kill, require, run, until_value,
 };
+use crate::strict::deploy::{mixed_swarm, write_system};
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::process::Stdio;
@@ -140,89 +140,6 @@ fn change_after_the_plan_refuses_the_release() {
 }
 
 #[test]
-fn release_outlives_the_client_and_the_leader_at_each_step() {
-    let mut managers = Managers::of(3);
-    harness::load_everywhere(&managers.nodes, "tick", &guest("tick"));
-    let file = |version| {
-        let after = |name| format!("depends_on: [{name}], deploy: *fast");
-        format!(
-            "services: {{a: {}, b: {}, c: {}}}",
-            service(version, "deploy: *fast"),
-            service(version, &after("a")),
-            service(version, &after("b"))
-        )
-    };
-    let project = Project::new(&file(1));
-    project.deploy(&managers.nodes[0]).ok();
-    for (number, step) in (2..)
-        .zip(["a: ", "b: up", "c: up"])
-        .take(harness::sized(2, 3))
-    {
-        project.compose(&file(number));
-        let leader = managers.leader(0);
-        let other = managers.others(leader)[0];
-        let client = Follow::start(&mut project.command(&managers.nodes[other], "-y"));
-        client.line(step, |line| line.starts_with(step));
-        let has_client = number % 2 == 1;
-        if !has_client {
-            kill(client.pid(), Signal::KILL);
-        }
-        managers.nodes[leader].kill();
-        let node = &managers.nodes[other];
-        node.wait_release(&format!("{number} complete"));
-        assert_eq!(
-            ["a", "b", "c"].map(|name| version(node, name)),
-            [(); 3].map(|()| format!("V={number}"))
-        );
-        if has_client {
-            assert_eq!(client.end(), 0);
-        }
-        managers.nodes[leader].restart();
-        managers.wait_settled(0, 3);
-    }
-}
-
-#[test]
-fn death_during_a_build_changes_nothing() {
-    require!(Root);
-    let (mut cluster, other) = mixed_swarm();
-    let project = Project::new("services: {web: {build: ., deploy: *fast}}");
-    write_system(
-        &project,
-        &format!("[ $TARGETARCH != {other} ] || sleep 1000"),
-    );
-    let steps = |node: &Node| !harness::containers::contained(node.data_root()).is_empty();
-    let client = Follow::start(&mut project.command(&cluster.manager, "-y"));
-    until_value(
-        "the step on the worker",
-        || steps(&cluster.workers[0]),
-        |runs| *runs,
-    );
-    kill(client.pid(), Signal::KILL);
-    until_value(
-        "the end of the step",
-        || steps(&cluster.workers[0]),
-        |runs| !runs,
-    );
-
-    let client = Follow::start(&mut project.command(&cluster.manager, "-y"));
-    until_value(
-        "the step on the worker",
-        || steps(&cluster.workers[0]),
-        |runs| *runs,
-    );
-    cluster.workers[0].kill();
-    client.line("the error", |line| line.contains("The build of web failed"));
-    assert_eq!(client.end(), 1);
-    assert_eq!(cluster.manager.line("service ls -q").ok(), "");
-
-    cluster.workers[0].restart();
-    cluster.wait_states(&["ready"], 2);
-    write_system(&project, "true");
-    project.deploy(&cluster.manager).ok();
-}
-
-#[test]
 fn change_during_a_release_pauses_it() {
     let node = ticking();
     let project = Project::new(&format!("services: {{a: {}}}", service(1, "deploy: *fast")));
@@ -302,4 +219,95 @@ fn earlier_versions_get_no_release_and_no_options() {
     cluster
         .manager
         .wait_reason("one", "too old for the labels or the log driver");
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn death_during_a_build_changes_nothing() {
+        require!(Root);
+        let (mut cluster, other) = mixed_swarm();
+        let project = Project::new("services: {web: {build: ., deploy: *fast}}");
+        write_system(
+            &project,
+            &format!("[ $TARGETARCH != {other} ] || sleep 1000"),
+        );
+        let steps = |node: &Node| !harness::containers::contained(node.data_root()).is_empty();
+        let client = Follow::start(&mut project.command(&cluster.manager, "-y"));
+        until_value(
+            "the step on the worker",
+            || steps(&cluster.workers[0]),
+            |runs| *runs,
+        );
+        kill(client.pid(), Signal::KILL);
+        until_value(
+            "the end of the step",
+            || steps(&cluster.workers[0]),
+            |runs| !runs,
+        );
+
+        let client = Follow::start(&mut project.command(&cluster.manager, "-y"));
+        until_value(
+            "the step on the worker",
+            || steps(&cluster.workers[0]),
+            |runs| *runs,
+        );
+        cluster.workers[0].kill();
+        client.line("the error", |line| line.contains("The build of web failed"));
+        assert_eq!(client.end(), 1);
+        assert_eq!(cluster.manager.line("service ls -q").ok(), "");
+
+        cluster.workers[0].restart();
+        cluster.wait_states(&["ready"], 2);
+        write_system(&project, "true");
+        project.deploy(&cluster.manager).ok();
+    }
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn release_outlives_the_client_and_the_leader_at_each_step() {
+        let mut managers = Managers::of(3);
+        harness::load_everywhere(&managers.nodes, "tick", &guest("tick"));
+        let file = |version| {
+            let after = |name| format!("depends_on: [{name}], deploy: *fast");
+            format!(
+                "services: {{a: {}, b: {}, c: {}}}",
+                service(version, "deploy: *fast"),
+                service(version, &after("a")),
+                service(version, &after("b"))
+            )
+        };
+        let project = Project::new(&file(1));
+        project.deploy(&managers.nodes[0]).ok();
+        for (number, step) in (2..)
+            .zip(["a: ", "b: up", "c: up"])
+            .take(harness::sized(2, 3))
+        {
+            project.compose(&file(number));
+            let leader = managers.leader(0);
+            let other = managers.others(leader)[0];
+            let client = Follow::start(&mut project.command(&managers.nodes[other], "-y"));
+            client.line(step, |line| line.starts_with(step));
+            let has_client = number % 2 == 1;
+            if !has_client {
+                kill(client.pid(), Signal::KILL);
+            }
+            managers.nodes[leader].kill();
+            let node = &managers.nodes[other];
+            node.wait_release(&format!("{number} complete"));
+            assert_eq!(
+                ["a", "b", "c"].map(|name| version(node, name)),
+                [(); 3].map(|()| format!("V={number}"))
+            );
+            if has_client {
+                assert_eq!(client.end(), 0);
+            }
+            managers.nodes[leader].restart();
+            managers.wait_settled(0, 3);
+        }
+    }
 }

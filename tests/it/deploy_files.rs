@@ -200,37 +200,42 @@ fn create_external_objects(node: &Node, model: &Value) {
     }
 }
 
-#[test]
-fn public_files_are_accepted_over_ssh() {
-    let list = std::env::var("WSW_COMPOSE_FILES").unwrap_or_default();
-    require!(Prerequisite::Path(
-        list.clone().into(),
-        "set WSW_COMPOSE_FILES"
-    ));
-    let list = std::fs::read_to_string(list).unwrap();
-    let files: Vec<&str> = list.lines().collect();
-    let node = &Node::swarm_with(Setup {
-        // No registry is asked.
-        proxy: Some("http://127.0.0.1:1".into()),
-        ..Setup::default()
-    });
-    ssh::programs(node, &["wsw"]);
-    // Most of the time passes between the attempts to reach one.
-    let all: Vec<_> = std::thread::scope(|scope| {
-        let parts = files.chunks(files.len().div_ceil(32));
-        let threads: Vec<_> = parts
-            .map(|part| {
-                scope
-                    .spawn(move || Vec::from_iter(part.iter().filter_map(|file| judge(node, file))))
-            })
-            .collect();
-        threads
-            .into_iter()
-            .flat_map(|it| it.join().unwrap())
-            .collect()
-    });
-    let (valid, equal) = (all.len(), all.iter().filter(|it| it.0).count());
-    let accepted = all.iter().filter(|it| it.1).count();
-    println!("of {valid} valid files: {equal} resolved equally, {accepted} accepted");
-    assert!(accepted * 100 >= valid * 98);
+mod long {
+    use super::*;
+
+    #[test]
+    fn public_files_are_accepted_over_ssh() {
+        let list = std::env::var("WSW_COMPOSE_FILES").unwrap_or_default();
+        require!(Prerequisite::Path(
+            list.clone().into(),
+            "set WSW_COMPOSE_FILES"
+        ));
+        let list = std::fs::read_to_string(list).unwrap();
+        let files: Vec<&str> = list.lines().collect();
+        let node = &Node::swarm_with(Setup {
+            // No registry is asked.
+            proxy: Some("http://127.0.0.1:1".into()),
+            ..Setup::default()
+        });
+        ssh::programs(node, &["wsw"]);
+        // Most of the time passes between the attempts to reach one.
+        let all: Vec<_> = std::thread::scope(|scope| {
+            let parts = files.chunks(files.len().div_ceil(32));
+            let threads: Vec<_> = parts
+                .map(|part| {
+                    scope.spawn(move || {
+                        Vec::from_iter(part.iter().filter_map(|file| judge(node, file)))
+                    })
+                })
+                .collect();
+            threads
+                .into_iter()
+                .flat_map(|it| it.join().unwrap())
+                .collect()
+        });
+        let (valid, equal) = (all.len(), all.iter().filter(|it| it.0).count());
+        let accepted = all.iter().filter(|it| it.1).count();
+        println!("of {valid} valid files: {equal} resolved equally, {accepted} accepted");
+        assert!(accepted * 100 >= valid * 98);
+    }
 }

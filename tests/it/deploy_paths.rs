@@ -10,7 +10,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 for_each_kind!(
-    first_deployment_fills_and_later_ones_leave_alone,
+    first_deployment_fills_and_later_ones_leave_alone;
+    long:
     path_keeps_its_volume_when_others_come_and_go
 );
 
@@ -152,57 +153,6 @@ fn path_keeps_its_volume_when_others_come_and_go(kind: Kind) {
     wait_content(&files, "bbc");
 }
 
-#[test]
-fn files_of_a_deployment_on_the_node_are_not_replaced_unasked() {
-    require!(Root);
-    let cluster = swarm(Kind::Wasm);
-    let node = &cluster.manager;
-    let keys = appending(Kind::Wasm, "a", &["/data/log"]);
-    let text = format!("services: {{web: {{{keys}, volumes: ['./data:/data']}}}}");
-    let (on_node, on_laptop) = (Project::new(&text), Project::new(&text));
-    let log = on_node.write("data/log", "");
-    on_node.deploy(node).ok();
-    wait_content(&log, "a");
-
-    let refused = deploy(&on_laptop, node).failed();
-    let command = refused.split('`').nth(1).expect("the error has a command");
-    node.line(&command.replace("wsw ", "").replace("NODE", "self"))
-        .ok();
-    deploy(&on_laptop, node).ok();
-    wait_content(&node.volume(&volume(node, "app_data-")).join("log"), "aa");
-}
-
-#[test]
-fn volume_is_not_exchanged_for_the_local_files() {
-    require!(Root);
-    let cluster = swarm(Kind::Container);
-    let node = &cluster.manager;
-    let keys = "image: eon01/infinite, deploy: *fast";
-    let project = Project::new(&format!(
-        "services:
-  writer: {{{keys}, profiles: [all], volumes: ['./inbox:/inbox', './state:/state']}}
-  reader: {{{keys}, volumes: ['./inbox:/inbox:ro']}}"
-    ));
-    project.write("inbox/done", "");
-    project.write("state", "");
-    let deploy_all = || run(&mut project.over_ssh(node, "--yes --profile all")).ok();
-    let inbox = || node.line("service exec app_reader busybox ls /inbox").ok();
-    deploy_all();
-    node.line("service exec app_writer busybox rm /inbox/done")
-        .ok();
-    assert!(
-        deploy(&project, node)
-            .ok()
-            .ends_with("Nothing to change.\n")
-    );
-    node.line("stack rm --detach=false app").ok();
-    let (state, other) = (volume(node, "app_state-"), project.write("state.bak", ""));
-    let refused = node.line(&format!("volume import -f {state} {}", other.display()));
-    assert!(refused.failed().contains("has to be named state"));
-    deploy_all();
-    assert_eq!(inbox(), "");
-}
-
 fn count_files(directory: &Path) -> u64 {
     let entries = directory.read_dir().unwrap().map(|it| it.unwrap().path());
     entries
@@ -210,35 +160,90 @@ fn count_files(directory: &Path) -> u64 {
         .sum()
 }
 
-#[test]
-fn large_directory_arrives_whole_in_little_memory() {
-    require!(Root);
-    let (files, mebibytes) = (sized(2_000, 1_000_000), sized(8, 5_000));
-    let cluster = swarm(Kind::Wasm);
-    let node = &cluster.manager;
-    let keys = appending(Kind::Wasm, "a", &["/data/log"]);
-    let project = Project::new(&format!(
-        "services: {{web: {{{keys}, volumes: ['./data:/data']}}}}"
-    ));
-    for number in 0..files {
-        project.write(&format!("data/{}/{number}", number / 1_000), "");
+mod long {
+    use super::*;
+
+    #[test]
+    fn files_of_a_deployment_on_the_node_are_not_replaced_unasked() {
+        require!(Root);
+        let cluster = swarm(Kind::Wasm);
+        let node = &cluster.manager;
+        let keys = appending(Kind::Wasm, "a", &["/data/log"]);
+        let text = format!("services: {{web: {{{keys}, volumes: ['./data:/data']}}}}");
+        let (on_node, on_laptop) = (Project::new(&text), Project::new(&text));
+        let log = on_node.write("data/log", "");
+        on_node.deploy(node).ok();
+        wait_content(&log, "a");
+
+        let refused = deploy(&on_laptop, node).failed();
+        let command = refused.split('`').nth(1).expect("the error has a command");
+        node.line(&command.replace("wsw ", "").replace("NODE", "self"))
+            .ok();
+        deploy(&on_laptop, node).ok();
+        wait_content(&node.volume(&volume(node, "app_data-")).join("log"), "aa");
     }
-    let mut large = std::fs::File::create(project.path().join("data/large")).unwrap();
-    for _ in 0..mebibytes {
-        std::io::Write::write_all(&mut large, &vec![7; 1 << 20]).unwrap();
+
+    #[test]
+    fn volume_is_not_exchanged_for_the_local_files() {
+        require!(Root);
+        let cluster = swarm(Kind::Container);
+        let node = &cluster.manager;
+        let keys = "image: eon01/infinite, deploy: *fast";
+        let project = Project::new(&format!(
+            "services:
+  writer: {{{keys}, profiles: [all], volumes: ['./inbox:/inbox', './state:/state']}}
+  reader: {{{keys}, volumes: ['./inbox:/inbox:ro']}}"
+        ));
+        project.write("inbox/done", "");
+        project.write("state", "");
+        let deploy_all = || run(&mut project.over_ssh(node, "--yes --profile all")).ok();
+        let inbox = || node.line("service exec app_reader busybox ls /inbox").ok();
+        deploy_all();
+        node.line("service exec app_writer busybox rm /inbox/done")
+            .ok();
+        assert!(
+            deploy(&project, node)
+                .ok()
+                .ends_with("Nothing to change.\n")
+        );
+        node.line("stack rm --detach=false app").ok();
+        let (state, other) = (volume(node, "app_state-"), project.write("state.bak", ""));
+        let refused = node.line(&format!("volume import -f {state} {}", other.display()));
+        assert!(refused.failed().contains("has to be named state"));
+        deploy_all();
+        assert_eq!(inbox(), "");
     }
-    run_for(
-        &mut project.over_ssh(node, "--yes"),
-        Duration::from_secs(3_000),
-    )
-    .ok();
-    let copy: PathBuf = node.volume(&volume(node, "app_data-"));
-    wait_content(&copy.join("log"), "a");
-    assert_eq!(count_files(&copy), files + 2);
-    assert_eq!(
-        copy.join("large").metadata().unwrap().len(),
-        mebibytes << 20
-    );
-    let peak = crate::harness::peak_memory_kib(node.pid());
-    assert!(peak < 400 << 10, "the daemon took {peak} KiB");
+
+    #[test]
+    fn large_directory_arrives_whole_in_little_memory() {
+        require!(Root);
+        let (files, mebibytes) = (sized(2_000, 1_000_000), sized(8, 5_000));
+        let cluster = swarm(Kind::Wasm);
+        let node = &cluster.manager;
+        let keys = appending(Kind::Wasm, "a", &["/data/log"]);
+        let project = Project::new(&format!(
+            "services: {{web: {{{keys}, volumes: ['./data:/data']}}}}"
+        ));
+        for number in 0..files {
+            project.write(&format!("data/{}/{number}", number / 1_000), "");
+        }
+        let mut large = std::fs::File::create(project.path().join("data/large")).unwrap();
+        for _ in 0..mebibytes {
+            std::io::Write::write_all(&mut large, &vec![7; 1 << 20]).unwrap();
+        }
+        run_for(
+            &mut project.over_ssh(node, "--yes"),
+            Duration::from_secs(3_000),
+        )
+        .ok();
+        let copy: PathBuf = node.volume(&volume(node, "app_data-"));
+        wait_content(&copy.join("log"), "a");
+        assert_eq!(count_files(&copy), files + 2);
+        assert_eq!(
+            copy.join("large").metadata().unwrap().len(),
+            mebibytes << 20
+        );
+        let peak = crate::harness::peak_memory_kib(node.pid());
+        assert!(peak < 400 << 10, "the daemon took {peak} KiB");
+    }
 }

@@ -300,14 +300,18 @@ fn files_are_copied_as_by_buildkit() {
     check("files");
 }
 
-#[test]
-fn stages_and_settings_are_those_of_buildkit() {
-    require!(Root, plugin());
-    check("settings");
-}
+mod long {
+    use super::*;
 
-#[test]
-fn commands_run_as_in_buildkit() {
-    require!(Root, plugin());
-    check("run");
+    #[test]
+    fn stages_and_settings_are_those_of_buildkit() {
+        require!(Root, plugin());
+        check("settings");
+    }
+
+    #[test]
+    fn commands_run_as_in_buildkit() {
+        require!(Root, plugin());
+        check("run");
+    }
 }

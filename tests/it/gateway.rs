@@ -15,10 +15,11 @@ use std::process::Command;
 for_each_kind!(
     routes_reach_tasks_on_all_nodes,
     options_guard_and_change_requests,
+    grpc_keeps_its_trailers;
+    long:
     canaries_get_their_share,
     streams_and_upgrades_pass,
-    grpc_keeps_its_trailers,
-    requests_wake_and_scale_a_service,
+    requests_wake_and_scale_a_service
 );
 
 fn distinct(slots: Vec<String>) -> Vec<String> {

@@ -94,148 +94,6 @@ fn one_order_serves_all_nodes_and_no_key_is_on_their_disks() {
     }
 }
 
-#[test]
-fn a_new_leader_continues_an_order() {
-    require!(Root, pebble());
-    let net = Net::of(3);
-    let authority = Pebble::start(&net.hosts[0], NINETY_DAYS);
-    let mut managers = Managers::with(3, |at| net.node_with(at, client_of(&net.hosts[0])));
-    authority.configure(&managers.nodes[0], "");
-    authority.resolve(HOST, managers.nodes[2].addr());
-    let steps = sized(
-        &["/chalZ/", "/certZ/"][..],
-        &["/authZ/", "/chalZ/", "/finalize-order/", "/certZ/"],
-    );
-    steps
-        .iter()
-        .for_each(|step| authority.inject(step, Fault::Hang));
-    create(
-        &managers.nodes[0],
-        "web",
-        &format!("route={HOST}"),
-        &guest_path("hello_http"),
-    )
-    .ok();
-    for (done, step) in steps.iter().enumerate() {
-        until_value(step, || authority.unmet(), |it| *it < steps.len() - done);
-        let leader = managers.leader(0);
-        managers.nodes[leader].kill();
-        managers.wait_writes(managers.others(leader)[0], &format!("step{done}"));
-        managers.nodes[leader].restart();
-        managers.wait_settled(leader, 3);
-    }
-    for node in &managers.nodes {
-        authority.visitor(node).wait(URL, 200);
-    }
-    assert_eq!(authority.orders().len(), 1);
-}
-
-#[test]
-fn certificates_are_renewed_on_advice_and_on_request() {
-    require!(Root, pebble());
-    let (site, authority) = swarm(1, 600, "");
-    authority.resolve(HOST, site.addr());
-    let advice = json!({"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}});
-    authority.inject(
-        "renewalInfo",
-        Fault::Answer(200, "3600", advice.to_string()),
-    );
-    site.serve("web", &format!("route={HOST}"));
-    let orders = until_value("a renewal", || authority.orders(), |it| it.len() == 2);
-    assert!(
-        orders[1].as_ref().unwrap().contains("\"replaces\""),
-        "{orders:?}"
-    );
-    let renewal = || site.json("/wsw/routes")["Routes"][0]["Certificate"].clone();
-    let seconds = |own: &Value, name: &str| {
-        let format = time::format_description::well_known::Rfc3339;
-        time::OffsetDateTime::parse(own[name].as_str().unwrap(), &format)
-            .unwrap()
-            .unix_timestamp()
-    };
-    until_value("the second certificate", renewal, |it| {
-        seconds(it, "RenewAt") > seconds(it, "NotBefore") + 60
-    });
-    let visitor = authority.visitor(&site);
-    visitor.wait(URL, 200);
-    let before = served(&visitor);
-    assert_eq!(
-        site.line(&format!("route renew {HOST}")).ok(),
-        format!("{HOST}\n")
-    );
-    until_value(
-        "another certificate",
-        || served(&visitor),
-        |it| *it != before && it.contains(HOST),
-    );
-    assert!(
-        site.line("route renew other.example.com")
-            .failed()
-            .contains("no route has the host")
-    );
-}
-
-#[test]
-fn a_name_that_leads_elsewhere_causes_no_order_storm() {
-    require!(Root, pebble());
-    let (site, authority) = swarm(1, NINETY_DAYS, "");
-    site.serve("web", &format!("route={HOST}"));
-    wait_error(&site, "next attempt at");
-    let failures = format!("wsw_swarm_certificate_failures{{host=\"{HOST}\"}} 2");
-    until_value(
-        "both challenges to fail",
-        || site.api("GET", "/metrics", &[]).body,
-        |it| it.contains(&failures),
-    );
-    assert_eq!(wait_error(&site, HOST)["Issuer"], "pending");
-    site.line("service update -q --label-add other=1 web").ok();
-    stays(
-        "no more orders",
-        sized(Duration::from_secs(1), Duration::from_secs(60)),
-        || match authority.orders().len() {
-            2 => Ok(()),
-            more => Err(more.to_string()),
-        },
-    );
-    authority.resolve(HOST, site.addr());
-    site.line(&format!("route renew {HOST}")).ok();
-    authority.visitor(&site).wait(URL, 200);
-    assert_eq!(listed(&site, HOST)["Error"], "");
-}
-
-#[test]
-fn orders_survive_an_outage_a_rate_limit_and_a_closed_port() {
-    require!(Root, pebble());
-    let (site, authority) = swarm(1, NINETY_DAYS, "http-port: off");
-    authority.resolve(HOST, site.addr());
-    authority.inject(
-        "/dir",
-        Fault::Answer(503, "1", "<h1>Maintenance</h1>".into()),
-    );
-    let limit = json!({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many\u{1b}[2J", "status": 429});
-    authority.inject(
-        "/order-plz",
-        Fault::Answer(429, "259200", limit.to_string()),
-    );
-    site.serve("web", &format!("route={HOST}"));
-    let error = wait_error(&site, "rateLimited: too many [2J")["Error"].to_string();
-    let day = (time::OffsetDateTime::now_utc() + time::Duration::days(2))
-        .date()
-        .to_string();
-    assert!(
-        error.split("next attempt at ").nth(1).unwrap() > day.as_str(),
-        "{error}"
-    );
-    assert!(site.log().contains("the authority answers 503"));
-    assert_eq!(authority.orders(), [None]);
-    let gone = json!({"type": "urn:ietf:params:acme:error:unauthorized", "detail": "Account has been deactivated", "status": 403});
-    authority.inject("/order-plz", Fault::Answer(403, "1", gone.to_string()));
-    site.line(&format!("route renew {HOST}")).ok();
-    // Without port 80 only TLS-ALPN-01 can succeed.
-    authority.visitor(&site).wait(URL, 200);
-    assert_eq!(authority.accounts(), 2);
-}
-
 fn certificates_come_from_secrets(kind: Kind) {
     let site = Site::of(1, kind);
     let make = |key: &str| {
@@ -270,4 +128,154 @@ fn certificates_come_from_secrets(kind: Kind) {
             .failed()
             .contains("in use by the following service: web")
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn a_new_leader_continues_an_order() {
+        require!(Root, pebble());
+        let net = Net::of(3);
+        let authority = Pebble::start(&net.hosts[0], NINETY_DAYS);
+        let mut managers = Managers::with(3, |at| net.node_with(at, client_of(&net.hosts[0])));
+        authority.configure(&managers.nodes[0], "");
+        authority.resolve(HOST, managers.nodes[2].addr());
+        let steps = sized(
+            &["/chalZ/", "/certZ/"][..],
+            &["/authZ/", "/chalZ/", "/finalize-order/", "/certZ/"],
+        );
+        steps
+            .iter()
+            .for_each(|step| authority.inject(step, Fault::Hang));
+        create(
+            &managers.nodes[0],
+            "web",
+            &format!("route={HOST}"),
+            &guest_path("hello_http"),
+        )
+        .ok();
+        for (done, step) in steps.iter().enumerate() {
+            until_value(step, || authority.unmet(), |it| *it < steps.len() - done);
+            let leader = managers.leader(0);
+            managers.nodes[leader].kill();
+            managers.wait_writes(managers.others(leader)[0], &format!("step{done}"));
+            managers.nodes[leader].restart();
+            managers.wait_settled(leader, 3);
+        }
+        for node in &managers.nodes {
+            authority.visitor(node).wait(URL, 200);
+        }
+        assert_eq!(authority.orders().len(), 1);
+    }
+
+    #[test]
+    fn a_name_that_leads_elsewhere_causes_no_order_storm() {
+        require!(Root, pebble());
+        let (site, authority) = swarm(1, NINETY_DAYS, "");
+        site.serve("web", &format!("route={HOST}"));
+        wait_error(&site, "next attempt at");
+        let failures = format!("wsw_swarm_certificate_failures{{host=\"{HOST}\"}} 2");
+        until_value(
+            "both challenges to fail",
+            || site.api("GET", "/metrics", &[]).body,
+            |it| it.contains(&failures),
+        );
+        assert_eq!(wait_error(&site, HOST)["Issuer"], "pending");
+        site.line("service update -q --label-add other=1 web").ok();
+        stays(
+            "no more orders",
+            sized(Duration::from_secs(1), Duration::from_secs(60)),
+            || match authority.orders().len() {
+                2 => Ok(()),
+                more => Err(more.to_string()),
+            },
+        );
+        authority.resolve(HOST, site.addr());
+        site.line(&format!("route renew {HOST}")).ok();
+        authority.visitor(&site).wait(URL, 200);
+        assert_eq!(listed(&site, HOST)["Error"], "");
+    }
+
+    mod strict {
+        use super::*;
+
+        #[test]
+        fn certificates_are_renewed_on_advice_and_on_request() {
+            require!(Root, pebble());
+            let (site, authority) = swarm(1, 600, "");
+            authority.resolve(HOST, site.addr());
+            let advice = json!({"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}});
+            authority.inject(
+                "renewalInfo",
+                Fault::Answer(200, "3600", advice.to_string()),
+            );
+            site.serve("web", &format!("route={HOST}"));
+            let orders = until_value("a renewal", || authority.orders(), |it| it.len() == 2);
+            assert!(
+                orders[1].as_ref().unwrap().contains("\"replaces\""),
+                "{orders:?}"
+            );
+            let renewal = || site.json("/wsw/routes")["Routes"][0]["Certificate"].clone();
+            let seconds = |own: &Value, name: &str| {
+                let format = time::format_description::well_known::Rfc3339;
+                time::OffsetDateTime::parse(own[name].as_str().unwrap(), &format)
+                    .unwrap()
+                    .unix_timestamp()
+            };
+            until_value("the second certificate", renewal, |it| {
+                seconds(it, "RenewAt") > seconds(it, "NotBefore") + 60
+            });
+            let visitor = authority.visitor(&site);
+            visitor.wait(URL, 200);
+            let before = served(&visitor);
+            assert_eq!(
+                site.line(&format!("route renew {HOST}")).ok(),
+                format!("{HOST}\n")
+            );
+            until_value(
+                "another certificate",
+                || served(&visitor),
+                |it| *it != before && it.contains(HOST),
+            );
+            assert!(
+                site.line("route renew other.example.com")
+                    .failed()
+                    .contains("no route has the host")
+            );
+        }
+
+        #[test]
+        fn orders_survive_an_outage_a_rate_limit_and_a_closed_port() {
+            require!(Root, pebble());
+            let (site, authority) = swarm(1, NINETY_DAYS, "http-port: off");
+            authority.resolve(HOST, site.addr());
+            authority.inject(
+                "/dir",
+                Fault::Answer(503, "1", "<h1>Maintenance</h1>".into()),
+            );
+            let limit = json!({"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too many\u{1b}[2J", "status": 429});
+            authority.inject(
+                "/order-plz",
+                Fault::Answer(429, "259200", limit.to_string()),
+            );
+            site.serve("web", &format!("route={HOST}"));
+            let error = wait_error(&site, "rateLimited: too many [2J")["Error"].to_string();
+            let day = (time::OffsetDateTime::now_utc() + time::Duration::days(2))
+                .date()
+                .to_string();
+            assert!(
+                error.split("next attempt at ").nth(1).unwrap() > day.as_str(),
+                "{error}"
+            );
+            assert!(site.log().contains("the authority answers 503"));
+            assert_eq!(authority.orders(), [None]);
+            let gone = json!({"type": "urn:ietf:params:acme:error:unauthorized", "detail": "Account has been deactivated", "status": 403});
+            authority.inject("/order-plz", Fault::Answer(403, "1", gone.to_string()));
+            site.line(&format!("route renew {HOST}")).ok();
+            // Without port 80 only TLS-ALPN-01 can succeed.
+            authority.visitor(&site).wait(URL, 200);
+            assert_eq!(authority.accounts(), 2);
+        }
+    }
 }

@@ -106,57 +106,6 @@ fn every_node_serves_the_published_port() {
     wait_served(&cluster.manager, port);
 }
 
-#[test]
-fn half_closes_and_resets_are_forwarded() {
-    let (mut cluster, port) = on_one_node("echo-tcp", 8080, &["--replicas", "3"], &["--plain"]);
-    // After a half-close the client receives everything that it sent, then the end.
-    let sent: Vec<u8> = (0..4_u32 << 20).map(|n| (n % 251) as u8).collect();
-    let received = until("the server to listen", || {
-        let mut stream = connect(&cluster.workers[1], port);
-        let mut writer = stream.try_clone().map_err(|error| error.to_string())?;
-        let data = sent.clone();
-        let writing = std::thread::spawn(move || {
-            writer
-                .write_all(&data)
-                .and_then(|()| writer.shutdown(Shutdown::Write))
-        });
-        let mut received = Vec::new();
-        let read = stream.read_to_end(&mut received);
-        writing
-            .join()
-            .expect("it does not panic")
-            .and(read)
-            .map_err(|error| error.to_string())?;
-        Ok(received)
-    });
-    assert!(
-        received == sent,
-        "{} of {} bytes",
-        received.len(),
-        sent.len()
-    );
-    // A reset must arrive as a reset: for the end of the stream the guest reports no error.
-    let mut stream = connect(&cluster.workers[1], port);
-    stream.write_all(b"some").unwrap();
-    stream.read_exact(&mut [0; 4]).unwrap();
-    rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
-    drop(stream);
-    until_value(
-        "the guest to see the reset",
-        || logs_on(&cluster.workers[0]),
-        |message| message.contains("error"),
-    );
-    // When the node with the task dies, the client sees a reset and not a regular end.
-    let mut stream = connect(&cluster.workers[1], port);
-    stream.write_all(b"some").unwrap();
-    stream.read_exact(&mut [0; 4]).unwrap();
-    cluster.workers[0].kill();
-    assert_eq!(
-        stream.read(&mut [0; 4]).unwrap_err().kind(),
-        ErrorKind::ConnectionReset
-    );
-}
-
 /// Sends a datagram and checks the response, which starts with the slot that answers.
 fn ask(client: &UdpSocket, bytes: &[u8]) -> Result<(), String> {
     client.send(bytes).map_err(|error| error.to_string())?;
@@ -234,4 +183,64 @@ fn datagrams_reach_tasks_on_other_nodes() {
         .ok();
     cluster.wait_placed("echo", &[(&cluster.workers[1].id(), 1)]);
     until("an answer from there", || ask(&client, b"after"));
+}
+
+mod long {
+    use super::*;
+
+    mod strict {
+        use super::*;
+
+        #[test]
+        fn half_closes_and_resets_are_forwarded() {
+            let (mut cluster, port) =
+                on_one_node("echo-tcp", 8080, &["--replicas", "3"], &["--plain"]);
+            // After a half-close the client receives everything that it sent, then the end.
+            let sent: Vec<u8> = (0..4_u32 << 20).map(|n| (n % 251) as u8).collect();
+            let received = until("the server to listen", || {
+                let mut stream = connect(&cluster.workers[1], port);
+                let mut writer = stream.try_clone().map_err(|error| error.to_string())?;
+                let data = sent.clone();
+                let writing = std::thread::spawn(move || {
+                    writer
+                        .write_all(&data)
+                        .and_then(|()| writer.shutdown(Shutdown::Write))
+                });
+                let mut received = Vec::new();
+                let read = stream.read_to_end(&mut received);
+                writing
+                    .join()
+                    .expect("it does not panic")
+                    .and(read)
+                    .map_err(|error| error.to_string())?;
+                Ok(received)
+            });
+            assert!(
+                received == sent,
+                "{} of {} bytes",
+                received.len(),
+                sent.len()
+            );
+            // A reset must arrive as a reset: for the end of the stream the guest reports no error.
+            let mut stream = connect(&cluster.workers[1], port);
+            stream.write_all(b"some").unwrap();
+            stream.read_exact(&mut [0; 4]).unwrap();
+            rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
+            drop(stream);
+            until_value(
+                "the guest to see the reset",
+                || logs_on(&cluster.workers[0]),
+                |message| message.contains("error"),
+            );
+            // When the node with the task dies, the client sees a reset and not a regular end.
+            let mut stream = connect(&cluster.workers[1], port);
+            stream.write_all(b"some").unwrap();
+            stream.read_exact(&mut [0; 4]).unwrap();
+            cluster.workers[0].kill();
+            assert_eq!(
+                stream.read(&mut [0; 4]).unwrap_err().kind(),
+                ErrorKind::ConnectionReset
+            );
+        }
+    }
 }

@@ -104,40 +104,44 @@ fn the_manager_shows_logs_of_all_nodes() {
     drop(follow);
 }
 
-#[test]
-fn tasks_on_other_nodes_can_be_inspected() {
-    let cluster = ticking();
-    let placed = cluster.placed("ticking");
-    for worker in &cluster.workers {
-        let (id, task) = (worker.id(), placed[&worker.id()].first().unwrap());
+mod long {
+    use super::*;
+
+    #[test]
+    fn tasks_on_other_nodes_can_be_inspected() {
+        let cluster = ticking();
+        let placed = cluster.placed("ticking");
+        for worker in &cluster.workers {
+            let (id, task) = (worker.id(), placed[&worker.id()].first().unwrap());
+            let listed = cluster
+                .manager
+                .wsw(&[
+                    "node",
+                    "ps",
+                    "--no-trunc",
+                    "--format",
+                    "{{.ID}} {{.DesiredState}}",
+                    &id,
+                ])
+                .ok();
+            assert_eq!(listed.trim(), format!("{task} Running"));
+            let inspected = cluster
+                .manager
+                .wsw(&["inspect", "--format", "{{.NodeID}} {{.Status.State}}", task])
+                .ok();
+            assert_eq!(inspected.trim(), format!("{id} running"));
+        }
         let listed = cluster
             .manager
-            .wsw(&[
-                "node",
-                "ps",
-                "--no-trunc",
-                "--format",
-                "{{.ID}} {{.DesiredState}}",
-                &id,
-            ])
+            .wsw(&["service", "ps", "--format", "{{.CurrentState}}", "ticking"])
             .ok();
-        assert_eq!(listed.trim(), format!("{task} Running"));
-        let inspected = cluster
-            .manager
-            .wsw(&["inspect", "--format", "{{.NodeID}} {{.Status.State}}", task])
-            .ok();
-        assert_eq!(inspected.trim(), format!("{id} running"));
+        assert_eq!(
+            listed
+                .lines()
+                .filter(|line| line.starts_with("Running"))
+                .count(),
+            2,
+            "{listed}"
+        );
     }
-    let listed = cluster
-        .manager
-        .wsw(&["service", "ps", "--format", "{{.CurrentState}}", "ticking"])
-        .ok();
-    assert_eq!(
-        listed
-            .lines()
-            .filter(|line| line.starts_with("Running"))
-            .count(),
-        2,
-        "{listed}"
-    );
 }

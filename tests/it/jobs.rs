@@ -99,59 +99,6 @@ fn an_update_runs_a_job_again() {
 }
 
 #[test]
-fn failed_tasks_are_retried_up_to_a_limit() {
-    let node = Node::swarm();
-    let create = |name: &str, more: &[&str]| {
-        node.line_with(
-            &format!(
-                "service create -d --name {name} --mode replicated-job --replicas 2 \
-                 --max-concurrent 1 --restart-delay 0s"
-            ),
-            &[more, &[&guest_path("sum"), "not-a-number"]],
-        )
-        .ok();
-    };
-    create("thrice", &["--restart-max-attempts", "2"]);
-    create("never", &["--restart-condition", "none"]);
-    let failed = |service: &str| {
-        node.tasks(service)
-            .iter()
-            .filter(|task| task["Status"]["State"] == "failed")
-            .count()
-    };
-    let settled = |service: &str, count: usize| {
-        if failed(service) == count {
-            Ok(())
-        } else {
-            Err(format!("{} have failed", failed(service)))
-        }
-    };
-    until("three tries of both slots", || settled("thrice", 6));
-    until("one try of both slots", || settled("never", 2));
-    harness::stays("no further try", std::time::Duration::from_secs(2), || {
-        settled("thrice", 6).and_then(|()| settled("never", 2))
-    });
-    assert_eq!(
-        replicas(&node, "thrice"),
-        "replicated job 0/1 (0/2 completed)"
-    );
-    // For a job the condition "any" means "on-failure": successful tasks are not restarted.
-    node.line_with(
-        "service create --name once --mode replicated-job --restart-condition any \
-         --restart-delay 0s",
-        &[&[&guest_path("sum"), "1"]],
-    )
-    .ok();
-    harness::stays("one task", std::time::Duration::from_secs(1), || {
-        if node.tasks("once").len() == 1 {
-            Ok(())
-        } else {
-            Err("several".to_owned())
-        }
-    });
-}
-
-#[test]
 fn a_global_job_completes_on_every_node() {
     let node = Node::swarm();
     let shown = node
@@ -190,60 +137,6 @@ fn a_global_job_completes_on_every_node() {
     });
 }
 
-/// Stock docker clients create jobs and wait for their completion.
-#[test]
-fn docker_clients_wait_for_jobs() {
-    let node = Node::swarm();
-    node.line(&format!(
-        "service create -d --name brings-the-image --mode replicated-job {} 1",
-        guest_path("sum")
-    ))
-    .ok();
-    node.wait_task("brings-the-image", "complete");
-    for (number, docker) in harness::docker_clients().iter().enumerate() {
-        let (name, global) = (format!("job{number}"), format!("sweep{number}"));
-        let shown = run(&mut node.client(
-            docker,
-            &[
-                "service",
-                "create",
-                "--name",
-                &name,
-                "--mode",
-                "replicated-job",
-                "--replicas",
-                "3",
-                "sum",
-                "1",
-            ],
-        ))
-        .ok();
-        assert!(shown.contains("job complete"), "{shown}");
-        let shown = run(&mut node.client(
-            docker,
-            &[
-                "service",
-                "create",
-                "--name",
-                &global,
-                "--mode",
-                "global-job",
-                "sum",
-                "1",
-            ],
-        ))
-        .ok();
-        assert!(shown.contains("job complete"), "{shown}");
-        let shown = run(&mut node.client(docker, &["service", "update", "--force", &name])).ok();
-        assert!(shown.contains("job complete"), "{shown}");
-        let shown = run(&mut node.client(docker, &["service", "ls"])).ok();
-        assert!(
-            shown.contains("0/3 (3/3 completed)") && shown.contains("0/0 (1/1 completed)"),
-            "{shown}"
-        );
-    }
-}
-
 /// Command lines about jobs whose output is the same for docker and `wsw`.
 const SAME: &[&str] = &[
     "service ls",
@@ -277,70 +170,182 @@ const SAME_IN_NEWEST: &[&str] = &[
     "inspect --type task nosuch",
 ];
 
-#[test]
-fn job_output_equals_docker() {
-    let node = Node::swarm();
-    let create = |name: &str, mode: &str, more: &[&str]| {
-        node.wsw(
-            &[
-                &["service", "create", "-d", "--name", name, "--mode", mode][..],
-                more,
-                &[&guest_path("sum"), "7"],
-            ]
-            .concat(),
-        )
-        .ok();
-    };
-    create(
-        "batch",
-        "replicated-job",
-        &["--replicas", "3", "--max-concurrent", "2"],
-    );
-    create("sweep", "global-job", &[]);
-    let failing = [
-        "service",
-        "create",
-        "-d",
-        "--name",
-        "failing",
-        "--mode",
-        "replicated-job",
-        "--restart-max-attempts",
-        "1",
-        "--restart-delay",
-        "0s",
-    ];
-    node.wsw(&[&failing[..], &[&guest_path("sum"), "x"]].concat())
-        .ok();
-    until("all to be over", || {
-        let over = [
-            ("batch", "complete", 3),
-            ("sweep", "complete", 1),
-            ("failing", "failed", 2),
-        ];
-        let count = |service: &str, state: &str| {
+mod long {
+    use super::*;
+
+    #[test]
+    fn failed_tasks_are_retried_up_to_a_limit() {
+        let node = Node::swarm();
+        let create = |name: &str, more: &[&str]| {
+            node.line_with(
+                &format!(
+                    "service create -d --name {name} --mode replicated-job --replicas 2 \
+                 --max-concurrent 1 --restart-delay 0s"
+                ),
+                &[more, &[&guest_path("sum"), "not-a-number"]],
+            )
+            .ok();
+        };
+        create("thrice", &["--restart-max-attempts", "2"]);
+        create("never", &["--restart-condition", "none"]);
+        let failed = |service: &str| {
             node.tasks(service)
                 .iter()
-                .filter(|task| task["Status"]["State"] == state)
+                .filter(|task| task["Status"]["State"] == "failed")
                 .count()
         };
-        let open: Vec<_> = over
-            .iter()
-            .filter(|(service, state, want)| count(service, state) != *want)
-            .collect();
-        if open.is_empty() {
-            Ok(())
-        } else {
-            Err(format!("{open:?}"))
+        let settled = |service: &str, count: usize| {
+            if failed(service) == count {
+                Ok(())
+            } else {
+                Err(format!("{} have failed", failed(service)))
+            }
+        };
+        until("three tries of both slots", || settled("thrice", 6));
+        until("one try of both slots", || settled("never", 2));
+        harness::stays("no further try", std::time::Duration::from_secs(2), || {
+            settled("thrice", 6).and_then(|()| settled("never", 2))
+        });
+        assert_eq!(
+            replicas(&node, "thrice"),
+            "replicated job 0/1 (0/2 completed)"
+        );
+        // For a job the condition "any" means "on-failure": successful tasks are not restarted.
+        node.line_with(
+            "service create --name once --mode replicated-job --restart-condition any \
+         --restart-delay 0s",
+            &[&[&guest_path("sum"), "1"]],
+        )
+        .ok();
+        harness::stays("one task", std::time::Duration::from_secs(1), || {
+            if node.tasks("once").len() == 1 {
+                Ok(())
+            } else {
+                Err("several".to_owned())
+            }
+        });
+    }
+
+    /// Stock docker clients create jobs and wait for their completion.
+    #[test]
+    fn docker_clients_wait_for_jobs() {
+        let node = Node::swarm();
+        node.line(&format!(
+            "service create -d --name brings-the-image --mode replicated-job {} 1",
+            guest_path("sum")
+        ))
+        .ok();
+        node.wait_task("brings-the-image", "complete");
+        for (number, docker) in harness::docker_clients().iter().enumerate() {
+            let (name, global) = (format!("job{number}"), format!("sweep{number}"));
+            let shown = run(&mut node.client(
+                docker,
+                &[
+                    "service",
+                    "create",
+                    "--name",
+                    &name,
+                    "--mode",
+                    "replicated-job",
+                    "--replicas",
+                    "3",
+                    "sum",
+                    "1",
+                ],
+            ))
+            .ok();
+            assert!(shown.contains("job complete"), "{shown}");
+            let shown = run(&mut node.client(
+                docker,
+                &[
+                    "service",
+                    "create",
+                    "--name",
+                    &global,
+                    "--mode",
+                    "global-job",
+                    "sum",
+                    "1",
+                ],
+            ))
+            .ok();
+            assert!(shown.contains("job complete"), "{shown}");
+            let shown =
+                run(&mut node.client(docker, &["service", "update", "--force", &name])).ok();
+            assert!(shown.contains("job complete"), "{shown}");
+            let shown = run(&mut node.client(docker, &["service", "ls"])).ok();
+            assert!(
+                shown.contains("0/3 (3/3 completed)") && shown.contains("0/0 (1/1 completed)"),
+                "{shown}"
+            );
         }
-    });
-    for docker in harness::docker_clients() {
-        let newest = harness::newest_docker() == docker;
-        let lines = SAME.iter().chain(if newest { SAME_IN_NEWEST } else { &[] });
-        let mut comparison = Comparison::new(&docker);
-        for line in lines {
-            comparison.line(&node, line);
+    }
+
+    #[test]
+    fn job_output_equals_docker() {
+        let node = Node::swarm();
+        let create = |name: &str, mode: &str, more: &[&str]| {
+            node.wsw(
+                &[
+                    &["service", "create", "-d", "--name", name, "--mode", mode][..],
+                    more,
+                    &[&guest_path("sum"), "7"],
+                ]
+                .concat(),
+            )
+            .ok();
+        };
+        create(
+            "batch",
+            "replicated-job",
+            &["--replicas", "3", "--max-concurrent", "2"],
+        );
+        create("sweep", "global-job", &[]);
+        let failing = [
+            "service",
+            "create",
+            "-d",
+            "--name",
+            "failing",
+            "--mode",
+            "replicated-job",
+            "--restart-max-attempts",
+            "1",
+            "--restart-delay",
+            "0s",
+        ];
+        node.wsw(&[&failing[..], &[&guest_path("sum"), "x"]].concat())
+            .ok();
+        until("all to be over", || {
+            let over = [
+                ("batch", "complete", 3),
+                ("sweep", "complete", 1),
+                ("failing", "failed", 2),
+            ];
+            let count = |service: &str, state: &str| {
+                node.tasks(service)
+                    .iter()
+                    .filter(|task| task["Status"]["State"] == state)
+                    .count()
+            };
+            let open: Vec<_> = over
+                .iter()
+                .filter(|(service, state, want)| count(service, state) != *want)
+                .collect();
+            if open.is_empty() {
+                Ok(())
+            } else {
+                Err(format!("{open:?}"))
+            }
+        });
+        for docker in harness::docker_clients() {
+            let newest = harness::newest_docker() == docker;
+            let lines = SAME.iter().chain(if newest { SAME_IN_NEWEST } else { &[] });
+            let mut comparison = Comparison::new(&docker);
+            for line in lines {
+                comparison.line(&node, line);
+            }
+            comparison.finish();
         }
-        comparison.finish();
     }
 }

@@ -75,53 +75,57 @@ fn followers_stay_with_a_task_that_crashes_and_moves() {
     wait_joined(node, 2, "the tasks after a drain");
 }
 
-#[test]
-fn cycles_and_programs_without_namespaces_are_refused() {
-    require!(Root);
-    let cluster = Cluster::of(0);
-    Kind::Container.load(&cluster);
-    Kind::Wasm.load(&cluster);
-    let node = &cluster.manager;
-    let project = Project::new(&format!(
-        "services: {{a: {{{BOX}, pid: 'service:b'}}, b: {{{BOX}, network_mode: 'service:a'}}}}"
-    ));
-    let error = project.deploy(node).failed();
-    assert!(
-        error.contains("app_a") && error.contains("app_b"),
-        "{error}"
-    );
-    assert_eq!(node.line("service ls -q").ok(), "");
+mod long {
+    use super::*;
 
-    for (keys, label) in [
-        ("network_mode: 'service:a'", "wsw.network-mode"),
-        ("post_start: [{command: ls}]", "wsw.post-start"),
-    ] {
-        project.compose(&format!(
-            "services: {{a: {{{BOX}}}, b: {{image: files, command: wait, {keys}, deploy: *fast}}}}"
+    #[test]
+    fn cycles_and_programs_without_namespaces_are_refused() {
+        require!(Root);
+        let cluster = Cluster::of(0);
+        Kind::Container.load(&cluster);
+        Kind::Wasm.load(&cluster);
+        let node = &cluster.manager;
+        let project = Project::new(&format!(
+            "services: {{a: {{{BOX}, pid: 'service:b'}}, b: {{{BOX}, network_mode: 'service:a'}}}}"
         ));
         let error = project.deploy(node).failed();
-        assert!(error.contains(label), "{error}");
-    }
-}
+        assert!(
+            error.contains("app_a") && error.contains("app_b"),
+            "{error}"
+        );
+        assert_eq!(node.line("service ls -q").ok(), "");
 
-#[test]
-fn failing_hook_fails_the_start_and_does_not_prevent_the_stop() {
-    require!(Root);
-    let cluster = Cluster::of(0);
-    cluster.load_infinite();
-    let node = &cluster.manager;
-    let file =
-        |key: &str| format!("services: {{a: {{{BOX}, {key}: [{{command: 'cat /missing'}}]}}}}");
-    let project = Project::new(&file("post_start"));
-    let error = project.deploy(node).failed();
-    assert!(error.contains("hook 1 exited with 1"), "{error}");
-    project.compose(&file("pre_stop"));
-    project.deploy(node).ok();
-    assert!(
-        node.line("restart app_a.1")
-            .failed()
-            .contains("wsw service restart")
-    );
-    node.line("stack rm --detach=false app").ok();
-    assert_eq!(node.line("ps -q").ok(), "");
+        for (keys, label) in [
+            ("network_mode: 'service:a'", "wsw.network-mode"),
+            ("post_start: [{command: ls}]", "wsw.post-start"),
+        ] {
+            project.compose(&format!(
+            "services: {{a: {{{BOX}}}, b: {{image: files, command: wait, {keys}, deploy: *fast}}}}"
+        ));
+            let error = project.deploy(node).failed();
+            assert!(error.contains(label), "{error}");
+        }
+    }
+
+    #[test]
+    fn failing_hook_fails_the_start_and_does_not_prevent_the_stop() {
+        require!(Root);
+        let cluster = Cluster::of(0);
+        cluster.load_infinite();
+        let node = &cluster.manager;
+        let file =
+            |key: &str| format!("services: {{a: {{{BOX}, {key}: [{{command: 'cat /missing'}}]}}}}");
+        let project = Project::new(&file("post_start"));
+        let error = project.deploy(node).failed();
+        assert!(error.contains("hook 1 exited with 1"), "{error}");
+        project.compose(&file("pre_stop"));
+        project.deploy(node).ok();
+        assert!(
+            node.line("restart app_a.1")
+                .failed()
+                .contains("wsw service restart")
+        );
+        node.line("stack rm --detach=false app").ok();
+        assert_eq!(node.line("ps -q").ok(), "");
+    }
 }

@@ -14,7 +14,7 @@ use wsw_node::transport::UnknownCluster;
 /// Nodes that fill the first worker's group.
 const FILLERS: usize = 128;
 
-for_each_release!(has_binary: released_worker_reaches_other_groups);
+for_each_release!(has_binary: long: released_worker_reaches_other_groups);
 
 /// Starts a manager and a worker, and fills their group with nodes that never begin a session.
 fn full_group() -> Cluster {
@@ -77,46 +77,6 @@ fn wait_page(node: &Node, port: u16, path: &str) {
     });
 }
 
-#[test]
-fn wasm_tasks_of_other_groups_are_reached() {
-    let cluster = two_groups();
-    let (manager, [first, last]) = (&cluster.manager, [0, 1].map(|at| &cluster.workers[at]));
-    let (lab, own, published) = (guest_path("lab_http"), free_tcp_port(), free_tcp_port());
-    manager.line("network create -d overlay front").ok();
-    for flags in [
-        format!("--name far --network front {}", on(last)),
-        format!(
-            "--name near --network front {} -p mode=host,target=80,published={own}",
-            on(first)
-        ),
-    ] {
-        let create = format!("service create -q {flags}");
-        manager.line_with(&create, &[&[&lab]]).ok();
-    }
-    wait_page(first, own, "/fetch/far/request");
-    assert!(knows(last, first));
-    let publish = format!("service update -q --network-rm front --publish-add {published}:80 far");
-    manager.line(&publish).ok();
-    wait_page(first, published, "/request");
-}
-
-#[test]
-fn containers_of_other_groups_are_reached() {
-    require!(Root, tun());
-    let cluster = two_groups();
-    cluster.load_infinite();
-    let (manager, [first, last]) = (&cluster.manager, [0, 1].map(|at| &cluster.workers[at]));
-    let port = free_tcp_port();
-    create_server(manager, "public", &format!("{} -p {port}:80", on(last)));
-    wait_page(first, port, "/");
-    manager.line("network create -d overlay front").ok();
-    for (name, node) in [("near", first), ("far", last)] {
-        create_server(manager, name, &format!("{} --network front", on(node)));
-    }
-    let near = Container::only(manager, "near");
-    until("an answer in the network", || near.load("http://far/"));
-}
-
 fn released_worker_reaches_other_groups(version: Version) {
     let (cluster, release) = (full_group(), Release::empty(version));
     let old = Cluster::apart_of(Setup {
@@ -134,5 +94,50 @@ fn released_worker_reaches_other_groups(version: Version) {
         let create = format!("service create -q --name {name} {} -p {port}:80", on(host));
         manager.line_with(&create, &[&[&hello]]).ok();
         wait_page(entry, port, "/");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn wasm_tasks_of_other_groups_are_reached() {
+        let cluster = two_groups();
+        let (manager, [first, last]) = (&cluster.manager, [0, 1].map(|at| &cluster.workers[at]));
+        let (lab, own, published) = (guest_path("lab_http"), free_tcp_port(), free_tcp_port());
+        manager.line("network create -d overlay front").ok();
+        for flags in [
+            format!("--name far --network front {}", on(last)),
+            format!(
+                "--name near --network front {} -p mode=host,target=80,published={own}",
+                on(first)
+            ),
+        ] {
+            let create = format!("service create -q {flags}");
+            manager.line_with(&create, &[&[&lab]]).ok();
+        }
+        wait_page(first, own, "/fetch/far/request");
+        assert!(knows(last, first));
+        let publish =
+            format!("service update -q --network-rm front --publish-add {published}:80 far");
+        manager.line(&publish).ok();
+        wait_page(first, published, "/request");
+    }
+
+    #[test]
+    fn containers_of_other_groups_are_reached() {
+        require!(Root, tun());
+        let cluster = two_groups();
+        cluster.load_infinite();
+        let (manager, [first, last]) = (&cluster.manager, [0, 1].map(|at| &cluster.workers[at]));
+        let port = free_tcp_port();
+        create_server(manager, "public", &format!("{} -p {port}:80", on(last)));
+        wait_page(first, port, "/");
+        manager.line("network create -d overlay front").ok();
+        for (name, node) in [("near", first), ("far", last)] {
+            create_server(manager, name, &format!("{} --network front", on(node)));
+        }
+        let near = Container::only(manager, "near");
+        until("an answer in the network", || near.load("http://far/"));
     }
 }

@@ -275,58 +275,6 @@ fn receiver_that_reads_nothing_holds_up_no_container() {
 }
 
 #[test]
-fn syslog_over_tls_checks_the_certificate() {
-    let (node, authority) = (Node::swarm(), Authority::new());
-    crate::harness::load_everywhere([&node], "files", &guest("files"));
-    let (certificate, key) = authority.vouch("localhost");
-    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions();
-    let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
-    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
-    let config = Arc::new(
-        config
-            .unwrap()
-            .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .unwrap(),
-    );
-    let (listener, received) = (
-        TcpListener::bind("127.0.0.1:0").unwrap(),
-        Received::default(),
-    );
-    let (port, all) = (listener.local_addr().unwrap().port(), received.clone());
-    std::thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            let (all, tls) = (all.clone(), ServerConnection::new(config.clone()).unwrap());
-            std::thread::spawn(move || all.read(StreamOwned::new(tls, stream), false));
-        }
-    });
-    let flags = format!(
-        "--log-driver syslog --log-opt syslog-address=tcp+tls://localhost:{port} --log-opt tag={{{{.Name}}}}"
-    );
-    print(&node, Kind::Wasm, "doubting", &flags, 1);
-    until_value(
-        "a warning",
-        || node.line("info").to_string(),
-        |info| info.contains("certificate"),
-    );
-    let file = node.directory().join("ca.pem");
-    std::fs::write(&file, &authority.pem).unwrap();
-    print(
-        &node,
-        Kind::Wasm,
-        "trusting",
-        &format!("{flags} --log-opt syslog-tls-ca-cert={}", file.display()),
-        1,
-    );
-    assert!(
-        !received
-            .wait(&["trusting.1.", "read:0 !"])
-            .contains("doubting")
-    );
-}
-
-#[test]
 fn fluentd_gets_a_line_again_until_it_acknowledges() {
     type Fields = std::collections::BTreeMap<String, String>;
     let node = Node::swarm();
@@ -413,6 +361,62 @@ fn loki_gets_valid_streams_and_a_refused_push_again() {
         assert_eq!(
             labels.map(|name| &stream["stream"][name]),
             ["shop", "web", "a"]
+        );
+    }
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn syslog_over_tls_checks_the_certificate() {
+        let (node, authority) = (Node::swarm(), Authority::new());
+        crate::harness::load_everywhere([&node], "files", &guest("files"));
+        let (certificate, key) = authority.vouch("localhost");
+        let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions();
+        let chain = vec![CertificateDer::from_pem_slice(certificate.as_bytes()).unwrap()];
+        let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).unwrap();
+        let config = Arc::new(
+            config
+                .unwrap()
+                .with_no_client_auth()
+                .with_single_cert(chain, key)
+                .unwrap(),
+        );
+        let (listener, received) = (
+            TcpListener::bind("127.0.0.1:0").unwrap(),
+            Received::default(),
+        );
+        let (port, all) = (listener.local_addr().unwrap().port(), received.clone());
+        std::thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let (all, tls) = (all.clone(), ServerConnection::new(config.clone()).unwrap());
+                std::thread::spawn(move || all.read(StreamOwned::new(tls, stream), false));
+            }
+        });
+        let flags = format!(
+            "--log-driver syslog --log-opt syslog-address=tcp+tls://localhost:{port} --log-opt tag={{{{.Name}}}}"
+        );
+        print(&node, Kind::Wasm, "doubting", &flags, 1);
+        until_value(
+            "a warning",
+            || node.line("info").to_string(),
+            |info| info.contains("certificate"),
+        );
+        let file = node.directory().join("ca.pem");
+        std::fs::write(&file, &authority.pem).unwrap();
+        print(
+            &node,
+            Kind::Wasm,
+            "trusting",
+            &format!("{flags} --log-opt syslog-tls-ca-cert={}", file.display()),
+            1,
+        );
+        assert!(
+            !received
+                .wait(&["trusting.1.", "read:0 !"])
+                .contains("doubting")
         );
     }
 }

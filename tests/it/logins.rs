@@ -206,108 +206,116 @@ fn lines<'a>(host: &'a str, image: &'a str) -> Vec<Line<'a>> {
     ]
 }
 
-#[test]
-fn login_commands_equal_docker() {
-    require!(Registry::PROGRAM, Registry::LOGIN);
-    let (node, registry) = (Node::swarm(), Registry::with_login());
-    registry.artifact("private/sum", "1", &guest("sum"));
-    let (host, helpers) = (registry.host(), helpers(&node));
-    let image = format!("{host}/private/sum:1");
-    let docker = Client::new(
-        &node,
-        harness::docker_clients().remove(0),
-        "theirs",
-        &helpers,
-    );
-    let ours = Client::new(&node, (*WSW).into(), "ours", &helpers);
-    let lines = lines(&host, &image);
-    let mut comparison = Comparison::new(&docker.program).once().exact();
-    for (config, words, stdin) in lines {
-        if let Some(config) = &config {
-            docker.set(config);
-            ours.set(config);
+mod long {
+    use super::*;
+
+    #[test]
+    fn login_commands_equal_docker() {
+        require!(Registry::PROGRAM, Registry::LOGIN);
+        let (node, registry) = (Node::swarm(), Registry::with_login());
+        registry.artifact("private/sum", "1", &guest("sum"));
+        let (host, helpers) = (registry.host(), helpers(&node));
+        let image = format!("{host}/private/sum:1");
+        let docker = Client::new(
+            &node,
+            harness::docker_clients().remove(0),
+            "theirs",
+            &helpers,
+        );
+        let ours = Client::new(&node, (*WSW).into(), "ours", &helpers);
+        let lines = lines(&host, &image);
+        let mut comparison = Comparison::new(&docker.program).once().exact();
+        for (config, words, stdin) in lines {
+            if let Some(config) = &config {
+                docker.set(config);
+                ours.set(config);
+            }
+            let title = format!("{} < {stdin:?}", words.join(" ").replace(&host, "HOST"));
+            comparison.run(&title, |program| {
+                let client = if program == docker.program {
+                    &docker
+                } else {
+                    &ours
+                };
+                client.run(&node, stdin, &words)
+            });
+            let stored = [&docker, &ours].map(|client| format!("stored: {:?}", client.kept()));
+            if stored[0] != stored[1] {
+                comparison.differ(&title, &stored[0], &stored[1]);
+            }
         }
-        let title = format!("{} < {stdin:?}", words.join(" ").replace(&host, "HOST"));
-        comparison.run(&title, |program| {
-            let client = if program == docker.program {
-                &docker
-            } else {
-                &ours
-            };
-            client.run(&node, stdin, &words)
-        });
-        let stored = [&docker, &ours].map(|client| format!("stored: {:?}", client.kept()));
-        if stored[0] != stored[1] {
-            comparison.differ(&title, &stored[0], &stored[1]);
-        }
+        comparison.finish();
+        assert!(
+            !node.log().contains("s3cret"),
+            "the log contains a password"
+        );
     }
-    comparison.finish();
-    assert!(
-        !node.log().contains("s3cret"),
-        "the log contains a password"
-    );
 }
 
-#[test]
-fn services_use_credentials_from_helpers() {
-    require!(Registry::PROGRAM, Registry::LOGIN);
-    let (node, registry) = (Node::swarm(), Registry::with_login());
-    registry.artifact("private/sum", "1", &guest("sum"));
-    let helpers = helpers(&node);
-    let (client, host) = (
-        Client::new(&node, (*WSW).into(), "ours", &helpers),
-        registry.host(),
-    );
-    let image = format!("{host}/private/sum:1");
-    client.set(&json!({"credHelpers": {&host: "good"}}));
-    client
-        .run(
-            &node,
-            "s3cret-pass",
-            &["login", "-u", "wendy", "--password-stdin", &host],
-        )
-        .ok();
-    let create = |name: &str, flags: &[&str]| {
-        let words = [
-            &[
-                "service",
-                "create",
-                "-d",
-                "--name",
-                name,
-                "--restart-condition",
-                "none",
-            ][..],
-            flags,
-            &[&image, "1", "41"],
-        ]
-        .concat();
-        client.run(&node, "", &words)
-    };
-    let warned = create("without", &[]);
-    assert!(
-        warned.err.contains("could not be accessed on a registry"),
-        "{warned}"
-    );
-    let task = node.wait_task("without", "rejected");
-    assert!(
-        task["Status"]["Err"]
-            .as_str()
-            .is_some_and(|reason| reason.contains("No such image")),
-        "{task:#}"
-    );
-    create("with", &["--with-registry-auth"]).ok();
-    node.wait_task("with", "complete");
-    let spec = node.wsw(&["service", "inspect", "with"]).ok();
-    assert!(
-        spec.contains("@sha256:") && !spec.contains("wendy"),
-        "{spec}"
-    );
-    // After `logout` the helper has no credentials, and the registry rejects access.
-    client.run(&node, "", &["logout", &host]).ok();
-    let gone = create("later", &["--with-registry-auth"]);
-    assert!(
-        gone.err.contains("could not be accessed on a registry"),
-        "{gone}"
-    );
+mod strict {
+    use super::*;
+
+    #[test]
+    fn services_use_credentials_from_helpers() {
+        require!(Registry::PROGRAM, Registry::LOGIN);
+        let (node, registry) = (Node::swarm(), Registry::with_login());
+        registry.artifact("private/sum", "1", &guest("sum"));
+        let helpers = helpers(&node);
+        let (client, host) = (
+            Client::new(&node, (*WSW).into(), "ours", &helpers),
+            registry.host(),
+        );
+        let image = format!("{host}/private/sum:1");
+        client.set(&json!({"credHelpers": {&host: "good"}}));
+        client
+            .run(
+                &node,
+                "s3cret-pass",
+                &["login", "-u", "wendy", "--password-stdin", &host],
+            )
+            .ok();
+        let create = |name: &str, flags: &[&str]| {
+            let words = [
+                &[
+                    "service",
+                    "create",
+                    "-d",
+                    "--name",
+                    name,
+                    "--restart-condition",
+                    "none",
+                ][..],
+                flags,
+                &[&image, "1", "41"],
+            ]
+            .concat();
+            client.run(&node, "", &words)
+        };
+        let warned = create("without", &[]);
+        assert!(
+            warned.err.contains("could not be accessed on a registry"),
+            "{warned}"
+        );
+        let task = node.wait_task("without", "rejected");
+        assert!(
+            task["Status"]["Err"]
+                .as_str()
+                .is_some_and(|reason| reason.contains("No such image")),
+            "{task:#}"
+        );
+        create("with", &["--with-registry-auth"]).ok();
+        node.wait_task("with", "complete");
+        let spec = node.wsw(&["service", "inspect", "with"]).ok();
+        assert!(
+            spec.contains("@sha256:") && !spec.contains("wendy"),
+            "{spec}"
+        );
+        // After `logout` the helper has no credentials, and the registry rejects access.
+        client.run(&node, "", &["logout", &host]).ok();
+        let gone = create("later", &["--with-registry-auth"]);
+        assert!(
+            gone.err.contains("could not be accessed on a registry"),
+            "{gone}"
+        );
+    }
 }

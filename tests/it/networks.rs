@@ -162,17 +162,6 @@ fn networks_can_be_created_and_removed() {
     );
 }
 
-/// Networks persist over a restart, from the log as well as from a snapshot.
-#[test]
-fn networks_persist_over_a_restart() {
-    let mut node = Node::swarm();
-    node.wsw(&["network", "create", "-d", "overlay", "lasting"])
-        .ok();
-    node.kill();
-    node.restart();
-    assert!(node.wsw(&["network", "ls"]).ok().contains("lasting"));
-}
-
 #[test]
 fn docker_deploys_a_stack() {
     let node = Node::swarm();
@@ -242,5 +231,20 @@ fn docker_deploys_a_stack() {
                 (networks, services) => Err(format!("{networks} {services}")),
             }
         });
+    }
+}
+
+mod strict {
+    use super::*;
+
+    /// Networks persist over a restart, from the log as well as from a snapshot.
+    #[test]
+    fn networks_persist_over_a_restart() {
+        let mut node = Node::swarm();
+        node.wsw(&["network", "create", "-d", "overlay", "lasting"])
+            .ok();
+        node.kill();
+        node.restart();
+        assert!(node.wsw(&["network", "ls"]).ok().contains("lasting"));
     }
 }

@@ -10,98 +10,6 @@ use serde_json::json;
 use std::path::Path;
 
 #[test]
-fn containers_outlive_the_daemon() {
-    require!(Root);
-    let mut node = node_with_image();
-    node.line("service create --name infinite_service eon01/infinite")
-        .ok();
-    assert_eq!(
-        node.running("infinite_service").len(),
-        1,
-        "the prompt is back: it runs"
-    );
-    let shown = node.wsw(&["ps"]).ok();
-    assert!(
-        shown.contains("eon01/infinite:latest")
-            && shown.contains("\"tail -f /dev/null\"")
-            && shown.contains("infinite_service.1."),
-        "{shown}"
-    );
-
-    let scaled = node.wsw(&["service", "scale", "infinite_service=2"]).ok();
-    assert!(
-        scaled.starts_with("infinite_service scaled to 2\n"),
-        "{scaled}"
-    );
-    node.wsw(&["service", "scale", "infinite_service=50"]).ok();
-    let before = node.running("infinite_service");
-    assert_eq!((before.len(), contained(node.data_root()).len()), (50, 50));
-
-    // One container is killed from outside; only its task is replaced.
-    let (victim, pid) = before.iter().next().expect("there are fifty");
-    harness::kill(*pid as i32, rustix::process::Signal::KILL);
-    let task = until("the exit to be reported", || {
-        let tasks = node.tasks("infinite_service");
-        let dead = tasks
-            .into_iter()
-            .find(|task| task["ID"] == victim.as_str())
-            .expect("it is its slot's history");
-        if dead["Status"]["State"] == "failed" {
-            Ok(dead)
-        } else {
-            Err(dead["Status"].to_string())
-        }
-    });
-    assert_eq!(
-        (
-            task["Status"]["ContainerStatus"]["ExitCode"].as_i64(),
-            &task["Status"]["Err"]
-        ),
-        (Some(137), &json!("task: non-zero exit (137)"))
-    );
-    let after = node.wait_running("infinite_service", 50);
-    assert_eq!(
-        after
-            .iter()
-            .filter(|(task, pid)| before.get(*task) == Some(pid))
-            .count(),
-        49
-    );
-
-    // The daemon is killed. No container restarts, and exits are noticed as before.
-    node.kill();
-    let orphan = *after.values().next_back().expect("there are fifty");
-    harness::kill(orphan as i32, rustix::process::Signal::KILL);
-    node.restart();
-    until(
-        "the exit of one while the daemon was away to be noticed, and nothing else",
-        || {
-            let again = node.running("infinite_service");
-            let same = again
-                .iter()
-                .filter(|(task, pid)| after.get(*task) == Some(pid))
-                .count();
-            if (again.len(), same) == (50, 49) {
-                Ok(())
-            } else {
-                Err(format!("{} run, {same} of them as before", again.len()))
-            }
-        },
-    );
-
-    node.wsw(&["service", "rm", "infinite_service"]).ok();
-    wait_gone(&node);
-    node.wsw(&["swarm", "leave", "--force"]).ok();
-    until("the network to go", || {
-        if bridge(node.data_root()).exists() {
-            Err("the bridge is there".into())
-        } else {
-            Ok(())
-        }
-    });
-}
-
-#[test]
 fn published_ports_reach_containers() {
     require!(Root);
     let mut node = node_with_image();
@@ -366,4 +274,100 @@ fn layers_are_unpacked_once() {
     node.wsw(&["image", "rm", "eon01/infinite"]).ok();
     assert_eq!((layers(), architecture().is_empty()), (0, false));
     assert!(containers::contained(node.data_root()).is_empty());
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn containers_outlive_the_daemon() {
+        require!(Root);
+        let mut node = node_with_image();
+        node.line("service create --name infinite_service eon01/infinite")
+            .ok();
+        assert_eq!(
+            node.running("infinite_service").len(),
+            1,
+            "the prompt is back: it runs"
+        );
+        let shown = node.wsw(&["ps"]).ok();
+        assert!(
+            shown.contains("eon01/infinite:latest")
+                && shown.contains("\"tail -f /dev/null\"")
+                && shown.contains("infinite_service.1."),
+            "{shown}"
+        );
+
+        let scaled = node.wsw(&["service", "scale", "infinite_service=2"]).ok();
+        assert!(
+            scaled.starts_with("infinite_service scaled to 2\n"),
+            "{scaled}"
+        );
+        node.wsw(&["service", "scale", "infinite_service=50"]).ok();
+        let before = node.running("infinite_service");
+        assert_eq!((before.len(), contained(node.data_root()).len()), (50, 50));
+
+        // One container is killed from outside; only its task is replaced.
+        let (victim, pid) = before.iter().next().expect("there are fifty");
+        harness::kill(*pid as i32, rustix::process::Signal::KILL);
+        let task = until("the exit to be reported", || {
+            let tasks = node.tasks("infinite_service");
+            let dead = tasks
+                .into_iter()
+                .find(|task| task["ID"] == victim.as_str())
+                .expect("it is its slot's history");
+            if dead["Status"]["State"] == "failed" {
+                Ok(dead)
+            } else {
+                Err(dead["Status"].to_string())
+            }
+        });
+        assert_eq!(
+            (
+                task["Status"]["ContainerStatus"]["ExitCode"].as_i64(),
+                &task["Status"]["Err"]
+            ),
+            (Some(137), &json!("task: non-zero exit (137)"))
+        );
+        let after = node.wait_running("infinite_service", 50);
+        assert_eq!(
+            after
+                .iter()
+                .filter(|(task, pid)| before.get(*task) == Some(pid))
+                .count(),
+            49
+        );
+
+        // The daemon is killed. No container restarts, and exits are noticed as before.
+        node.kill();
+        let orphan = *after.values().next_back().expect("there are fifty");
+        harness::kill(orphan as i32, rustix::process::Signal::KILL);
+        node.restart();
+        until(
+            "the exit of one while the daemon was away to be noticed, and nothing else",
+            || {
+                let again = node.running("infinite_service");
+                let same = again
+                    .iter()
+                    .filter(|(task, pid)| after.get(*task) == Some(pid))
+                    .count();
+                if (again.len(), same) == (50, 49) {
+                    Ok(())
+                } else {
+                    Err(format!("{} run, {same} of them as before", again.len()))
+                }
+            },
+        );
+
+        node.wsw(&["service", "rm", "infinite_service"]).ok();
+        wait_gone(&node);
+        node.wsw(&["swarm", "leave", "--force"]).ok();
+        until("the network to go", || {
+            if bridge(node.data_root()).exists() {
+                Err("the bridge is there".into())
+            } else {
+                Ok(())
+            }
+        });
+    }
 }

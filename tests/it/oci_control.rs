@@ -56,91 +56,6 @@ fn expect(events: &Follow, wanted: &[&str]) {
 }
 
 #[test]
-fn events_are_in_dockers_order() {
-    require!(Root);
-    let node = node_with_image();
-    let events = follow(&node);
-    for (number, client) in clients().iter().enumerate() {
-        let client = |words: &[&str]| run(&mut node.client(client, words));
-        let (killed, stopped) = (format!("killed{number}"), format!("stopped{number}"));
-        let volume = format!("type=volume,source={killed},target=/data");
-        let id = serve(&node, &killed, &["--mount", &volume], &[]);
-        expect(
-            &events,
-            &[
-                "volume create",
-                "container create",
-                "volume mount",
-                "container start",
-            ],
-        );
-        client(&["kill", &id]).ok();
-        assert_eq!(
-            state(&node, &id)["Status"],
-            "exited",
-            "it has ended when the answer is there"
-        );
-        client(&["stop", &id]).ok();
-        expect(
-            &events,
-            &["container kill 9", "volume unmount", "container die"],
-        );
-        client(&["rm", &id]).ok();
-        client(&["volume", "rm", &killed]).ok();
-        expect(&events, &["container destroy", "volume destroy"]);
-        let volume = format!("type=volume,source={stopped},target=/data");
-        let id = serve(
-            &node,
-            &stopped,
-            &["--mount", &volume, "--stop-signal", "SIGTERM"],
-            &[
-                "busybox",
-                "sh",
-                "-c",
-                "trap exit TERM; echo ready; while :; do sleep 0.1; done",
-            ],
-        );
-        expect(
-            &events,
-            &[
-                "volume create",
-                "container create",
-                "volume mount",
-                "container start",
-            ],
-        );
-        // Without the trap, it would have to be killed.
-        let log = || node.wsw(&["logs", &id]).out;
-        until_value("the trap to be set", log, |log| log.contains("ready"));
-        client(&["stop", &id]).ok();
-        expect(
-            &events,
-            &[
-                "container kill 15",
-                "volume unmount",
-                "container die",
-                "container stop",
-            ],
-        );
-        client(&["rm", &id]).ok();
-        events.line("its removal", |line| line == "container destroy");
-        client(&["volume", "rm", &stopped]).ok();
-        events.line("its volume's removal", |line| line == "volume destroy");
-        // Removal by force does all of this at once.
-        let volume = format!("type=volume,source={killed},target=/data");
-        let id = serve(
-            &node,
-            &format!("forced{number}"),
-            &["--mount", &volume],
-            &[],
-        );
-        client(&["rm", "-f", &id]).ok();
-        client(&["volume", "rm", &killed]).ok();
-        events.line("the last removal", |line| line == "volume destroy");
-    }
-}
-
-#[test]
 fn top_resize_and_lack_of_memory_have_events() {
     require!(Root);
     let node = node_with_image();
@@ -264,39 +179,6 @@ fn a_paused_container_keeps_its_task() {
         }
         .map_err(str::to_owned)
     });
-}
-
-#[test]
-fn commands_can_start_during_pauses() {
-    require!(Root);
-    let node = node_with_image();
-    let id = serve(&node, "web", &[], &["tail", "-f", "/dev/null"]);
-    let over = std::sync::atomic::AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let commands = scope.spawn(|| {
-            let mut done = 0;
-            while !over.load(std::sync::atomic::Ordering::Relaxed) {
-                let result = node.wsw(&["exec", &id, "true"]);
-                assert!(
-                    result.code == 0
-                        || format!("{}{}", result.out, result.err).contains("is paused"),
-                    "{result}"
-                );
-                done += usize::from(result.code == 0);
-            }
-            done
-        });
-        for _ in 0..30 {
-            node.wsw(&["pause", &id]).ok();
-            node.wsw(&["unpause", &id]).ok();
-        }
-        over.store(true, std::sync::atomic::Ordering::Relaxed);
-        assert!(
-            commands.join().expect("it ended") > 0,
-            "some ran between the pauses"
-        );
-    });
-    assert_eq!(only(&node, "web"), id, "the same container");
 }
 
 #[test]
@@ -435,5 +317,127 @@ fn wasm_tasks_reject_pause_and_restart() {
     ] {
         let message = node.wsw(&[word, &id]).failed();
         assert!(message.contains(why), "{message}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn events_are_in_dockers_order() {
+        require!(Root);
+        let node = node_with_image();
+        let events = follow(&node);
+        for (number, client) in clients().iter().enumerate() {
+            let client = |words: &[&str]| run(&mut node.client(client, words));
+            let (killed, stopped) = (format!("killed{number}"), format!("stopped{number}"));
+            let volume = format!("type=volume,source={killed},target=/data");
+            let id = serve(&node, &killed, &["--mount", &volume], &[]);
+            expect(
+                &events,
+                &[
+                    "volume create",
+                    "container create",
+                    "volume mount",
+                    "container start",
+                ],
+            );
+            client(&["kill", &id]).ok();
+            assert_eq!(
+                state(&node, &id)["Status"],
+                "exited",
+                "it has ended when the answer is there"
+            );
+            client(&["stop", &id]).ok();
+            expect(
+                &events,
+                &["container kill 9", "volume unmount", "container die"],
+            );
+            client(&["rm", &id]).ok();
+            client(&["volume", "rm", &killed]).ok();
+            expect(&events, &["container destroy", "volume destroy"]);
+            let volume = format!("type=volume,source={stopped},target=/data");
+            let id = serve(
+                &node,
+                &stopped,
+                &["--mount", &volume, "--stop-signal", "SIGTERM"],
+                &[
+                    "busybox",
+                    "sh",
+                    "-c",
+                    "trap exit TERM; echo ready; while :; do sleep 0.1; done",
+                ],
+            );
+            expect(
+                &events,
+                &[
+                    "volume create",
+                    "container create",
+                    "volume mount",
+                    "container start",
+                ],
+            );
+            // Without the trap, it would have to be killed.
+            let log = || node.wsw(&["logs", &id]).out;
+            until_value("the trap to be set", log, |log| log.contains("ready"));
+            client(&["stop", &id]).ok();
+            expect(
+                &events,
+                &[
+                    "container kill 15",
+                    "volume unmount",
+                    "container die",
+                    "container stop",
+                ],
+            );
+            client(&["rm", &id]).ok();
+            events.line("its removal", |line| line == "container destroy");
+            client(&["volume", "rm", &stopped]).ok();
+            events.line("its volume's removal", |line| line == "volume destroy");
+            // Removal by force does all of this at once.
+            let volume = format!("type=volume,source={killed},target=/data");
+            let id = serve(
+                &node,
+                &format!("forced{number}"),
+                &["--mount", &volume],
+                &[],
+            );
+            client(&["rm", "-f", &id]).ok();
+            client(&["volume", "rm", &killed]).ok();
+            events.line("the last removal", |line| line == "volume destroy");
+        }
+    }
+
+    #[test]
+    fn commands_can_start_during_pauses() {
+        require!(Root);
+        let node = node_with_image();
+        let id = serve(&node, "web", &[], &["tail", "-f", "/dev/null"]);
+        let over = std::sync::atomic::AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let commands = scope.spawn(|| {
+                let mut done = 0;
+                while !over.load(std::sync::atomic::Ordering::Relaxed) {
+                    let result = node.wsw(&["exec", &id, "true"]);
+                    assert!(
+                        result.code == 0
+                            || format!("{}{}", result.out, result.err).contains("is paused"),
+                        "{result}"
+                    );
+                    done += usize::from(result.code == 0);
+                }
+                done
+            });
+            for _ in 0..30 {
+                node.wsw(&["pause", &id]).ok();
+                node.wsw(&["unpause", &id]).ok();
+            }
+            over.store(true, std::sync::atomic::Ordering::Relaxed);
+            assert!(
+                commands.join().expect("it ended") > 0,
+                "some ran between the pauses"
+            );
+        });
+        assert_eq!(only(&node, "web"), id, "the same container");
     }
 }

@@ -489,6 +489,7 @@ fn copies_archives_through_pipes(place: Place) {
 
 for_each_place!(
     copies_out_of_containers_as_docker_does,
-    copies_into_containers_as_docker_does,
-    copies_archives_through_pipes
+    copies_archives_through_pipes;
+    long:
+    copies_into_containers_as_docker_does
 );

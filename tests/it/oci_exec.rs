@@ -326,7 +326,8 @@ fn top_shows_the_processes_of_a_container(place: Place) {
 
 for_each_place!(
     exec_supports_streams_users_and_directories,
-    terminals_support_sizes_and_detach_keys,
+    terminals_support_sizes_and_detach_keys;
+    long:
     many_commands_run_concurrently,
     top_shows_the_processes_of_a_container
 );

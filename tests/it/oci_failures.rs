@@ -152,156 +152,11 @@ fn crash_loops_follow_the_restart_policy() {
     }
 }
 
-#[test]
-fn a_full_disk_affects_only_the_container() {
-    require!(Root);
-    let disk = SmallDisk::mount();
-    let node = Node::swarm_with(Setup {
-        data_root: Some(disk.path().join("d")),
-        ..Setup::default()
-    });
-    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
-        .ok();
-    node.wsw(&["service", "create", "--name", "other", "eon01/infinite"])
-        .ok();
-    let before = node.running("other");
-    // The container fills its root file system, which is the node's disk, and then a mount of its
-    // own.
-    let script = "dd if=/dev/zero of=/big bs=65536 && exit 1; rm /big; dd if=/dev/zero of=/own/big bs=65536 && exit 2; test $(stat -c %s /own/big) = 1048576 || exit 3; exit 40";
-    let own = [
-        "--mount",
-        "type=tmpfs,target=/own,tmpfs-size=1m",
-        "--restart-condition",
-        "none",
-        "--name",
-        "greedy",
-    ];
-    node.line_with(
-        "service create -d",
-        &[&own[..], &["eon01/infinite", "sh", "-c", script]],
-    )
-    .ok();
-    let task = node.wait_task("greedy", "failed");
-    assert_eq!(code(&task), Some(40), "{task}");
-    assert_eq!(node.running("other"), before);
-    until("the node to take writes again", || {
-        match node.wsw(&["service", "scale", "-d", "other=3"]) {
-            run if run.code == 0 => Ok(()),
-            run => Err(run.to_string()),
-        }
-    });
-    node.wait_running("other", 3);
-}
-
-#[test]
-fn an_image_too_large_leaves_no_files() {
-    require!(Root);
-    let disk = SmallDisk::mount();
-    let node = Node::swarm_with(Setup {
-        data_root: Some(disk.path().join("d")),
-        ..Setup::default()
-    });
-    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
-        .ok();
-    // Room for the node's own records, but not for the layer.
-    let filler = disk.fill();
-    let length = std::fs::metadata(&filler)
-        .expect("the directory is writable")
-        .len();
-    std::fs::OpenOptions::new()
-        .write(true)
-        .open(&filler)
-        .and_then(|file| file.set_len(length - (900 << 10)))
-        .expect("the directory is writable");
-    node.line("service create -d --name box --restart-condition none eon01/infinite")
-        .ok();
-    let task = node.wait_task("box", "rejected");
-    assert!(
-        error_of(&task)
-            .to_lowercase()
-            .contains("no space left on device"),
-        "{task}"
-    );
-    let left = std::fs::read_dir(node.data_root().join("images/layers"))
-        .expect("it exists")
-        .flatten()
-        .map(|entry| entry.path())
-        .collect::<Vec<_>>();
-    assert!(left.is_empty(), "nothing half unpacked stays: {left:?}");
-    std::fs::remove_file(filler).expect("the directory is writable");
-    node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
-        .ok();
-    assert_eq!(node.running("again").len(), 1);
-}
-
 fn program(directory: &Path, name: &str, text: &str) {
     let (file, new) = (directory.join(name), directory.join(format!("{name}.new")));
     std::fs::write(&new, format!("#!/bin/sh\n{text}\n")).expect("the directory is writable");
     std::fs::set_permissions(&new, PermissionsExt::from_mode(0o755)).expect("the file is writable");
     std::fs::rename(new, file).expect("the directory is writable");
-}
-
-#[test]
-fn a_broken_runtime_fails_only_new_tasks() {
-    require!(Root);
-    let directory = tempfile::tempdir().expect("there is room for a directory");
-    let works = r#"exec /usr/sbin/runc "$@""#;
-    program(
-        directory.path(),
-        "crun",
-        "echo not on this machine >&2; exit 1",
-    );
-    program(directory.path(), "runc", works);
-    let path = format!(
-        "{}:/usr/sbin:/usr/bin:/sbin:/bin",
-        directory.path().display()
-    );
-    let node = Node::swarm_with(Setup {
-        env: vec![("PATH".into(), path)],
-        ..Setup::default()
-    });
-    node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
-        .ok();
-    node.line("service create --name kept --replicas 2 eon01/infinite")
-        .ok();
-    let before = node.running("kept");
-    // The runtime's output goes to the shim, which reports the exit status.
-    for (name, text, expected) in [
-        (
-            "loud",
-            "echo this one is broken >&2; exit 5",
-            "runc did not terminate successfully: exit status 5",
-        ),
-        (
-            "killed",
-            "kill -9 $$",
-            "runc did not terminate successfully",
-        ),
-    ] {
-        program(directory.path(), "runc", text);
-        node.line(&format!(
-            "service create -d --restart-condition none --name {name} {INFINITE}"
-        ))
-        .ok();
-        let task = node.wait_task(name, "failed");
-        assert!(
-            error_of(&task).contains(expected) && code(&task) == Some(128),
-            "{name}: {task}"
-        );
-    }
-    assert_eq!(node.running("kept"), before);
-    node.line(&format!(
-        "service create --name ticks {}",
-        guest("tick").display()
-    ))
-    .ok();
-    // Containers whose removal failed are removed once the runtime works again.
-    node.wsw(&["service", "rm", "loud", "killed", "kept"]).ok();
-    program(directory.path(), "runc", works);
-    node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
-        .ok();
-    node.wsw(&["service", "rm", "again"]).ok();
-    wait_gone(&node);
 }
 
 #[test]
@@ -358,4 +213,157 @@ fn missing_firewall_tools_are_reported() {
             ),
         "{info}"
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn an_image_too_large_leaves_no_files() {
+        require!(Root);
+        let disk = SmallDisk::mount();
+        let node = Node::swarm_with(Setup {
+            data_root: Some(disk.path().join("d")),
+            ..Setup::default()
+        });
+        node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
+            .ok();
+        // Room for the node's own records, but not for the layer.
+        let filler = disk.fill();
+        let length = std::fs::metadata(&filler)
+            .expect("the directory is writable")
+            .len();
+        std::fs::OpenOptions::new()
+            .write(true)
+            .open(&filler)
+            .and_then(|file| file.set_len(length - (900 << 10)))
+            .expect("the directory is writable");
+        node.line("service create -d --name box --restart-condition none eon01/infinite")
+            .ok();
+        let task = node.wait_task("box", "rejected");
+        assert!(
+            error_of(&task)
+                .to_lowercase()
+                .contains("no space left on device"),
+            "{task}"
+        );
+        let left = std::fs::read_dir(node.data_root().join("images/layers"))
+            .expect("it exists")
+            .flatten()
+            .map(|entry| entry.path())
+            .collect::<Vec<_>>();
+        assert!(left.is_empty(), "nothing half unpacked stays: {left:?}");
+        std::fs::remove_file(filler).expect("the directory is writable");
+        node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
+            .ok();
+        assert_eq!(node.running("again").len(), 1);
+    }
+
+    #[test]
+    fn a_broken_runtime_fails_only_new_tasks() {
+        require!(Root);
+        let directory = tempfile::tempdir().expect("there is room for a directory");
+        let works = r#"exec /usr/sbin/runc "$@""#;
+        program(
+            directory.path(),
+            "crun",
+            "echo not on this machine >&2; exit 1",
+        );
+        program(directory.path(), "runc", works);
+        let path = format!(
+            "{}:/usr/sbin:/usr/bin:/sbin:/bin",
+            directory.path().display()
+        );
+        let node = Node::swarm_with(Setup {
+            env: vec![("PATH".into(), path)],
+            ..Setup::default()
+        });
+        node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
+            .ok();
+        node.line("service create --name kept --replicas 2 eon01/infinite")
+            .ok();
+        let before = node.running("kept");
+        // The runtime's output goes to the shim, which reports the exit status.
+        for (name, text, expected) in [
+            (
+                "loud",
+                "echo this one is broken >&2; exit 5",
+                "runc did not terminate successfully: exit status 5",
+            ),
+            (
+                "killed",
+                "kill -9 $$",
+                "runc did not terminate successfully",
+            ),
+        ] {
+            program(directory.path(), "runc", text);
+            node.line(&format!(
+                "service create -d --restart-condition none --name {name} {INFINITE}"
+            ))
+            .ok();
+            let task = node.wait_task(name, "failed");
+            assert!(
+                error_of(&task).contains(expected) && code(&task) == Some(128),
+                "{name}: {task}"
+            );
+        }
+        assert_eq!(node.running("kept"), before);
+        node.line(&format!(
+            "service create --name ticks {}",
+            guest("tick").display()
+        ))
+        .ok();
+        // Containers whose removal failed are removed once the runtime works again.
+        node.wsw(&["service", "rm", "loud", "killed", "kept"]).ok();
+        program(directory.path(), "runc", works);
+        node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
+            .ok();
+        node.wsw(&["service", "rm", "again"]).ok();
+        wait_gone(&node);
+    }
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn a_full_disk_affects_only_the_container() {
+        require!(Root);
+        let disk = SmallDisk::mount();
+        let node = Node::swarm_with(Setup {
+            data_root: Some(disk.path().join("d")),
+            ..Setup::default()
+        });
+        node.wsw(&["load", "-i", &infinite(node.directory()).to_string_lossy()])
+            .ok();
+        node.wsw(&["service", "create", "--name", "other", "eon01/infinite"])
+            .ok();
+        let before = node.running("other");
+        // The container fills its root file system, which is the node's disk, and then a mount of its
+        // own.
+        let script = "dd if=/dev/zero of=/big bs=65536 && exit 1; rm /big; dd if=/dev/zero of=/own/big bs=65536 && exit 2; test $(stat -c %s /own/big) = 1048576 || exit 3; exit 40";
+        let own = [
+            "--mount",
+            "type=tmpfs,target=/own,tmpfs-size=1m",
+            "--restart-condition",
+            "none",
+            "--name",
+            "greedy",
+        ];
+        node.line_with(
+            "service create -d",
+            &[&own[..], &["eon01/infinite", "sh", "-c", script]],
+        )
+        .ok();
+        let task = node.wait_task("greedy", "failed");
+        assert_eq!(code(&task), Some(40), "{task}");
+        assert_eq!(node.running("other"), before);
+        until("the node to take writes again", || {
+            match node.wsw(&["service", "scale", "-d", "other=3"]) {
+                run if run.code == 0 => Ok(()),
+                run => Err(run.to_string()),
+            }
+        });
+        node.wait_running("other", 3);
+    }
 }

@@ -161,102 +161,106 @@ fn unhealthy_task_has_failed_although_it_exits_with_0() {
     node.wsw(&["service", "rm", "web"]).ok();
 }
 
-#[test]
-fn health_checks_of_images_apply() {
-    require!(Root);
-    let mut node = Node::swarm();
-    let layers = [system()];
-    let check = json!({"Test": ["CMD", "busybox", "test", "-e", "/tmp/well"], "Interval": 100_000_000, "Retries": 1});
-    let settings = json!({"Cmd": ["sh", "-c", "echo > /tmp/well; exec tail -f /dev/null"], "Env": ["PATH=/bin"], "StopSignal": "SIGKILL", "Healthcheck": check});
-    let file = node.directory().join("checked.tar");
-    std::fs::write(
-        &file,
-        docker_save("checked:1", &layers, &config(&layers, &settings)),
-    )
-    .expect("the directory is writable");
-    node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
-    node.wsw(&["service", "create", "--name", "web", "checked:1"])
-        .ok();
-    let health = |node: &Node, id: &str| {
-        node.json(&format!("/containers/{id}/json"))["State"]["Health"].clone()
-    };
-    let id = only(&node);
-    assert_eq!(health(&node, &id)["Status"], "healthy");
-    // After the daemon was killed, the task continues to run and to be checked.
-    node.kill();
-    node.restart();
-    until("it to be examined again", || {
-        if health(&node, &id)["Status"] == "healthy" {
-            Ok(())
-        } else {
-            Err(health(&node, &id).to_string())
-        }
-    });
-    assert_eq!(node.running("web").len(), 1);
-    node.wsw(&["service", "update", "--no-healthcheck", "web"])
-        .ok();
-    let other = only(&node);
-    assert!(
-        other != id && health(&node, &other) == Value::Null,
-        "{}",
-        health(&node, &other)
-    );
-    // A probe that exceeds its timeout is killed.
-    node.wsw(&[
-        "service",
-        "update",
-        "-d",
-        "--health-cmd",
-        "sleep 7777",
-        "--health-timeout",
-        "200ms",
-        "--health-retries",
-        "1000",
-        "web",
-    ])
-    .ok();
-    let late = until("a late probe", || {
-        let shown = node.wsw(&["ps", "-q", "--no-trunc"]).out;
-        let found = shown
-            .split_whitespace()
-            .map(|id| health(&node, id))
-            .find(|health| health["Log"][0]["ExitCode"] == -1);
-        found.ok_or(shown)
-    });
-    assert_eq!(
-        late["Log"][0]["Output"],
-        "Health check exceeded timeout (200ms)"
-    );
-    let shown = node.wsw(&["service", "inspect", "--pretty", "web"]).ok();
-    assert!(
-        shown.contains("Healthcheck:") && shown.contains("Test = sleep 7777"),
-        "{shown}"
-    );
-    for (flag, value, names) in [
-        (
-            "--health-interval",
-            "1us",
-            "Interval in HealthConfig cannot be less than 1ms",
-        ),
-        (
+mod long {
+    use super::*;
+
+    #[test]
+    fn health_checks_of_images_apply() {
+        require!(Root);
+        let mut node = Node::swarm();
+        let layers = [system()];
+        let check = json!({"Test": ["CMD", "busybox", "test", "-e", "/tmp/well"], "Interval": 100_000_000, "Retries": 1});
+        let settings = json!({"Cmd": ["sh", "-c", "echo > /tmp/well; exec tail -f /dev/null"], "Env": ["PATH=/bin"], "StopSignal": "SIGKILL", "Healthcheck": check});
+        let file = node.directory().join("checked.tar");
+        std::fs::write(
+            &file,
+            docker_save("checked:1", &layers, &config(&layers, &settings)),
+        )
+        .expect("the directory is writable");
+        node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
+        node.wsw(&["service", "create", "--name", "web", "checked:1"])
+            .ok();
+        let health = |node: &Node, id: &str| {
+            node.json(&format!("/containers/{id}/json"))["State"]["Health"].clone()
+        };
+        let id = only(&node);
+        assert_eq!(health(&node, &id)["Status"], "healthy");
+        // After the daemon was killed, the task continues to run and to be checked.
+        node.kill();
+        node.restart();
+        until("it to be examined again", || {
+            if health(&node, &id)["Status"] == "healthy" {
+                Ok(())
+            } else {
+                Err(health(&node, &id).to_string())
+            }
+        });
+        assert_eq!(node.running("web").len(), 1);
+        node.wsw(&["service", "update", "--no-healthcheck", "web"])
+            .ok();
+        let other = only(&node);
+        assert!(
+            other != id && health(&node, &other) == Value::Null,
+            "{}",
+            health(&node, &other)
+        );
+        // A probe that exceeds its timeout is killed.
+        node.wsw(&[
+            "service",
+            "update",
+            "-d",
+            "--health-cmd",
+            "sleep 7777",
+            "--health-timeout",
+            "200ms",
             "--health-retries",
-            "-1",
-            "Retries in HealthConfig cannot be negative",
-        ),
-    ] {
-        let message = node
-            .wsw(&[
-                "service",
-                "create",
-                "--name",
-                "bad",
-                "--health-cmd",
-                "true",
-                flag,
-                value,
-                "checked:1",
-            ])
-            .failed();
-        assert!(message.contains(names), "{message}");
+            "1000",
+            "web",
+        ])
+        .ok();
+        let late = until("a late probe", || {
+            let shown = node.wsw(&["ps", "-q", "--no-trunc"]).out;
+            let found = shown
+                .split_whitespace()
+                .map(|id| health(&node, id))
+                .find(|health| health["Log"][0]["ExitCode"] == -1);
+            found.ok_or(shown)
+        });
+        assert_eq!(
+            late["Log"][0]["Output"],
+            "Health check exceeded timeout (200ms)"
+        );
+        let shown = node.wsw(&["service", "inspect", "--pretty", "web"]).ok();
+        assert!(
+            shown.contains("Healthcheck:") && shown.contains("Test = sleep 7777"),
+            "{shown}"
+        );
+        for (flag, value, names) in [
+            (
+                "--health-interval",
+                "1us",
+                "Interval in HealthConfig cannot be less than 1ms",
+            ),
+            (
+                "--health-retries",
+                "-1",
+                "Retries in HealthConfig cannot be negative",
+            ),
+        ] {
+            let message = node
+                .wsw(&[
+                    "service",
+                    "create",
+                    "--name",
+                    "bad",
+                    "--health-cmd",
+                    "true",
+                    flag,
+                    value,
+                    "checked:1",
+                ])
+                .failed();
+            assert!(message.contains(names), "{message}");
+        }
     }
 }

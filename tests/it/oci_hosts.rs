@@ -5,7 +5,7 @@ use crate::harness::containers::{INFINITE, container_of, infinite};
 use crate::harness::{
     Node, Prerequisite, Root, Setup, guest_path, require, run, sized, until_value,
 };
-use crate::mounts::steps;
+use crate::strict::mounts::steps;
 use rustix::process::{Pid, Signal, kill_process};
 use std::process::Command;
 
@@ -34,77 +34,6 @@ fn mounts(node: &Node) -> usize {
     points
         .filter(|point| point.starts_with(own) && !point.replace(own, "").contains(&others))
         .count()
-}
-
-#[test]
-fn read_only_binds_of_the_root_hold_no_mounts_of_other_tasks() {
-    require!(Root);
-    let node = node_after(
-        "mount --make-rshared /; mount -t tmpfs t /mnt; mkdir /mnt/late; printf below >/mnt/f",
-    );
-    let quick = "--stop-signal KILL --network host";
-    node.line(&format!("run -d --name app {quick} {INFINITE}"))
-        .ok();
-    let root = "type=bind,source=/,target=/host,readonly";
-    // A runtime of which the daemon does not know that it has the option `rro`.
-    let shim = node.directory().join("containerd-shim-other-v2");
-    let real = run(Command::new("which").arg("containerd-shim-runc-v2")).ok();
-    std::os::unix::fs::symlink(real.trim(), &shim).unwrap();
-    let other = format!("--container-label wsw.runtime={}", shim.display());
-    let services = [
-        ("other", format!("{root} {other} {quick} {INFINITE}")),
-        ("one", format!("{root} {quick} {INFINITE}")),
-        (
-            "two",
-            format!("{root},bind-propagation=rslave {quick} {INFINITE}"),
-        ),
-        ("three", format!("{root} {}", guest_path("tick"))),
-        ("four", format!("{root} {}", guest_path("tick"))),
-    ];
-    for (name, rest) in &services {
-        node.line(&format!("service create -d --name {name} --mount {rest}"))
-            .ok();
-        node.wait_running(name, 1);
-    }
-    let first = mounts(&node);
-    for _ in 0..sized(2, 20) {
-        for (name, _) in &services {
-            let before = node.running(name);
-            node.line(&format!("service update -d --force {name}")).ok();
-            until_value(
-                "a new task",
-                || node.running(name),
-                |now| now.len() == 1 && *now != before,
-            );
-        }
-    }
-    until_value(
-        &format!("{first} mounts"),
-        || mounts(&node),
-        |now| *now == first,
-    );
-    for step in ["stop", "start", "rm -f"] {
-        node.line(&format!("{step} app")).ok();
-    }
-
-    let late = "mount -t tmpfs t /mnt/late && echo late >/mnt/late/f";
-    run(Command::new("nsenter").args(["-m", "-t", &node.pid().to_string(), "sh", "-c", late])).ok();
-    let runtime =
-        std::fs::read_to_string(node.directory().join("e/oci/runtime.json")).unwrap_or_default();
-    for (name, seen) in [("one", "below"), ("other", "below"), ("two", "belowlate\n")] {
-        let script = "cat /host/mnt/f /host/mnt/late/f; true >>/host/mnt/f";
-        let done = node.wsw(&["exec", &container_of(&node, name), "sh", "-c", script]);
-        // The manual names this exception.
-        let is_writable = name == "two" && runtime.contains(r#""refuses_rro":true"#);
-        assert!(
-            done.out == seen && done.err.contains("Read-only") != is_writable,
-            "{done}"
-        );
-    }
-    let read = steps(&node, "reader", &["--mount", root], &["read:/host/mnt/f"]);
-    assert!(read[0].contains("below"), "{read:?}");
-    let refused = node.line(&format!("run -v /mnt:/m:rslave {}", guest_path("tick")));
-    assert!(refused.failed().contains("bind propagation rslave"));
 }
 
 #[test]
@@ -189,52 +118,128 @@ fn a_policy_waits_for_the_container_whose_network_it_shares() {
     );
 }
 
-#[test]
-fn files_survive_a_reboot_and_damaged_records() {
-    require!(Root);
-    let mut node = with_image(Node::start());
-    let mounts = "--network none -v full:/v -v empty:/e";
-    let script = ["sh", "-c", "echo own >/f; echo kept >/v/f"];
-    node.line_with(&format!("run --name box {mounts} {INFINITE}"), &[&script])
+mod strict {
+    use super::*;
+
+    #[test]
+    fn read_only_binds_of_the_root_hold_no_mounts_of_other_tasks() {
+        require!(Root);
+        let node = node_after(
+            "mount --make-rshared /; mount -t tmpfs t /mnt; mkdir /mnt/late; printf below >/mnt/f",
+        );
+        let quick = "--stop-signal KILL --network host";
+        node.line(&format!("run -d --name app {quick} {INFINITE}"))
+            .ok();
+        let root = "type=bind,source=/,target=/host,readonly";
+        // A runtime of which the daemon does not know that it has the option `rro`.
+        let shim = node.directory().join("containerd-shim-other-v2");
+        let real = run(Command::new("which").arg("containerd-shim-runc-v2")).ok();
+        std::os::unix::fs::symlink(real.trim(), &shim).unwrap();
+        let other = format!("--container-label wsw.runtime={}", shim.display());
+        let services = [
+            ("other", format!("{root} {other} {quick} {INFINITE}")),
+            ("one", format!("{root} {quick} {INFINITE}")),
+            (
+                "two",
+                format!("{root},bind-propagation=rslave {quick} {INFINITE}"),
+            ),
+            ("three", format!("{root} {}", guest_path("tick"))),
+            ("four", format!("{root} {}", guest_path("tick"))),
+        ];
+        for (name, rest) in &services {
+            node.line(&format!("service create -d --name {name} --mount {rest}"))
+                .ok();
+            node.wait_running(name, 1);
+        }
+        let first = mounts(&node);
+        for _ in 0..sized(2, 20) {
+            for (name, _) in &services {
+                let before = node.running(name);
+                node.line(&format!("service update -d --force {name}")).ok();
+                until_value(
+                    "a new task",
+                    || node.running(name),
+                    |now| now.len() == 1 && *now != before,
+                );
+            }
+        }
+        until_value(
+            &format!("{first} mounts"),
+            || mounts(&node),
+            |now| *now == first,
+        );
+        for step in ["stop", "start", "rm -f"] {
+            node.line(&format!("{step} app")).ok();
+        }
+
+        let late = "mount -t tmpfs t /mnt/late && echo late >/mnt/late/f";
+        run(Command::new("nsenter").args(["-m", "-t", &node.pid().to_string(), "sh", "-c", late]))
+            .ok();
+        let runtime = std::fs::read_to_string(node.directory().join("e/oci/runtime.json"))
+            .unwrap_or_default();
+        for (name, seen) in [("one", "below"), ("other", "below"), ("two", "belowlate\n")] {
+            let script = "cat /host/mnt/f /host/mnt/late/f; true >>/host/mnt/f";
+            let done = node.wsw(&["exec", &container_of(&node, name), "sh", "-c", script]);
+            // The manual names this exception.
+            let is_writable = name == "two" && runtime.contains(r#""refuses_rro":true"#);
+            assert!(
+                done.out == seen && done.err.contains("Read-only") != is_writable,
+                "{done}"
+            );
+        }
+        let read = steps(&node, "reader", &["--mount", root], &["read:/host/mnt/f"]);
+        assert!(read[0].contains("below"), "{read:?}");
+        let refused = node.line(&format!("run -v /mnt:/m:rslave {}", guest_path("tick")));
+        assert!(refused.failed().contains("bind propagation rslave"));
+    }
+
+    #[test]
+    fn files_survive_a_reboot_and_damaged_records() {
+        require!(Root);
+        let mut node = with_image(Node::start());
+        let mounts = "--network none -v full:/v -v empty:/e";
+        let script = ["sh", "-c", "echo own >/f; echo kept >/v/f"];
+        node.line_with(&format!("run --name box {mounts} {INFINITE}"), &[&script])
+            .ok();
+        let mut records = std::fs::read_dir(node.data_root().join("standalone")).unwrap();
+        let record = records
+            .next()
+            .unwrap()
+            .unwrap()
+            .path()
+            .join("container.json");
+        node.line(&format!(
+            "run --name reader --network none -v full:/v:ro {INFINITE} true"
+        ))
         .ok();
-    let mut records = std::fs::read_dir(node.data_root().join("standalone")).unwrap();
-    let record = records
-        .next()
-        .unwrap()
-        .unwrap()
-        .path()
-        .join("container.json");
-    node.line(&format!(
-        "run --name reader --network none -v full:/v:ro {INFINITE} true"
-    ))
-    .ok();
-    node.terminate();
-    std::fs::remove_dir_all(node.directory().join("e")).unwrap();
-    let saved = std::fs::read(&record).unwrap();
-    let meta = |name: &str| node.data_root().join(format!("volumes/{name}/volume.json"));
-    let damaged = [record.clone(), meta("full"), meta("empty")];
-    for file in &damaged {
-        std::fs::write(file, "").unwrap();
+        node.terminate();
+        std::fs::remove_dir_all(node.directory().join("e")).unwrap();
+        let saved = std::fs::read(&record).unwrap();
+        let meta = |name: &str| node.data_root().join(format!("volumes/{name}/volume.json"));
+        let damaged = [record.clone(), meta("full"), meta("empty")];
+        for file in &damaged {
+            std::fs::write(file, "").unwrap();
+        }
+        node.restart();
+        let warnings = node.json("/info")["Warnings"].to_string();
+        for file in &damaged {
+            assert!(warnings.contains(file.to_str().unwrap()), "{warnings}");
+        }
+        assert_eq!(node.line("volume ls -q").ok(), "empty\nfull\n");
+        assert!(node.line("cp reader:/v/f -").ok().contains("kept"));
+        let refused = node.line(&format!("create {mounts} {INFINITE}")).failed();
+        assert!(refused.contains("wsw volume create empty"), "{refused}");
+        node.line("volume create empty").ok();
+        node.line("volume create full").ok();
+        node.terminate();
+        std::fs::write(&record, saved).unwrap();
+        node.restart();
+        assert!(
+            !node.json("/info")["Warnings"]
+                .to_string()
+                .contains("damaged")
+        );
+        assert!(node.line("cp box:/f -").ok().contains("own\n"));
+        assert!(node.line("cp box:/v/f -").ok().contains("kept"));
     }
-    node.restart();
-    let warnings = node.json("/info")["Warnings"].to_string();
-    for file in &damaged {
-        assert!(warnings.contains(file.to_str().unwrap()), "{warnings}");
-    }
-    assert_eq!(node.line("volume ls -q").ok(), "empty\nfull\n");
-    assert!(node.line("cp reader:/v/f -").ok().contains("kept"));
-    let refused = node.line(&format!("create {mounts} {INFINITE}")).failed();
-    assert!(refused.contains("wsw volume create empty"), "{refused}");
-    node.line("volume create empty").ok();
-    node.line("volume create full").ok();
-    node.terminate();
-    std::fs::write(&record, saved).unwrap();
-    node.restart();
-    assert!(
-        !node.json("/info")["Warnings"]
-            .to_string()
-            .contains("damaged")
-    );
-    assert!(node.line("cp box:/f -").ok().contains("own\n"));
-    assert!(node.line("cp box:/v/f -").ok().contains("kept"));
 }

@@ -146,75 +146,6 @@ fn check(node: &Node, id: &str, own: &str) {
 }
 
 #[test]
-fn workers_and_managers_show_the_same() {
-    require!(Root);
-    let mut cluster = Cluster::of(1);
-    let file = infinite(cluster.manager.directory());
-    cluster
-        .manager
-        .wsw(&["load", "-q", "-i", &file.to_string_lossy()])
-        .ok();
-    cluster.manager.wsw(SERVICE).ok();
-    cluster.manager.wait_running("box", 2);
-    for node in [&cluster.manager, &cluster.workers[0]] {
-        let ids = node.wsw(&["ps", "-q", "--no-trunc"]).ok();
-        assert_eq!(ids.lines().count(), 1, "{ids}");
-        check(node, ids.trim(), &node.id());
-    }
-    let manager = &cluster.manager;
-    let addresses = [manager, &cluster.workers[0]].map(|node| {
-        inspected(node, node.wsw(&["ps", "-q"]).ok().trim())["NetworkSettings"]["IPAddress"].clone()
-    });
-    assert_ne!(addresses[0], addresses[1]);
-    // By name, in events, and after the container's exit.
-    let id = cluster.workers[0]
-        .wsw(&["ps", "-q", "--no-trunc"])
-        .ok()
-        .trim()
-        .to_owned();
-    let name = cluster.workers[0]
-        .wsw(&["ps", "--format", "{{.Names}}"])
-        .ok()
-        .trim()
-        .to_owned();
-    cluster.workers[0].wsw(&["kill", &name]).ok();
-    until_value(
-        "its end",
-        || inspected(&cluster.workers[0], &id)["State"].to_string(),
-        |state| state.contains("exited"),
-    );
-    cluster.workers[0].kill();
-    cluster.workers[0].restart();
-    let worker = &cluster.workers[0];
-    let of_it = [
-        "ps",
-        "-a",
-        "--no-trunc",
-        "--filter",
-        &format!("id={id}"),
-        "--format",
-        "{{.Names}} {{.Image}} {{.Command}}",
-    ];
-    until("the ended container", || {
-        let message = worker.wsw(&of_it).out;
-        let expected = format!("{name} eon01/infinite:latest");
-        if message.starts_with(&expected) && message.contains("tail -f /dev/null") {
-            Ok(())
-        } else {
-            Err(message)
-        }
-    });
-    let exited = inspected(worker, &id);
-    assert_eq!(
-        (
-            &exited["Config"]["Hostname"],
-            &exited["NetworkSettings"]["IPAddress"]
-        ),
-        (&format!("box-{}", worker.id()).into(), &"".into())
-    );
-}
-
-#[test]
 fn wasm_tasks_support_placeholders() {
     let node = Node::swarm();
     let reference = guest_path("tick");
@@ -260,4 +191,78 @@ fn wasm_tasks_support_placeholders() {
             .contains(r#"expanding env failed: "A={{.Nope}}": {{.Nope}} is no field of a task"#),
         "{refused}"
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn workers_and_managers_show_the_same() {
+        require!(Root);
+        let mut cluster = Cluster::of(1);
+        let file = infinite(cluster.manager.directory());
+        cluster
+            .manager
+            .wsw(&["load", "-q", "-i", &file.to_string_lossy()])
+            .ok();
+        cluster.manager.wsw(SERVICE).ok();
+        cluster.manager.wait_running("box", 2);
+        for node in [&cluster.manager, &cluster.workers[0]] {
+            let ids = node.wsw(&["ps", "-q", "--no-trunc"]).ok();
+            assert_eq!(ids.lines().count(), 1, "{ids}");
+            check(node, ids.trim(), &node.id());
+        }
+        let manager = &cluster.manager;
+        let addresses = [manager, &cluster.workers[0]].map(|node| {
+            inspected(node, node.wsw(&["ps", "-q"]).ok().trim())["NetworkSettings"]["IPAddress"]
+                .clone()
+        });
+        assert_ne!(addresses[0], addresses[1]);
+        // By name, in events, and after the container's exit.
+        let id = cluster.workers[0]
+            .wsw(&["ps", "-q", "--no-trunc"])
+            .ok()
+            .trim()
+            .to_owned();
+        let name = cluster.workers[0]
+            .wsw(&["ps", "--format", "{{.Names}}"])
+            .ok()
+            .trim()
+            .to_owned();
+        cluster.workers[0].wsw(&["kill", &name]).ok();
+        until_value(
+            "its end",
+            || inspected(&cluster.workers[0], &id)["State"].to_string(),
+            |state| state.contains("exited"),
+        );
+        cluster.workers[0].kill();
+        cluster.workers[0].restart();
+        let worker = &cluster.workers[0];
+        let of_it = [
+            "ps",
+            "-a",
+            "--no-trunc",
+            "--filter",
+            &format!("id={id}"),
+            "--format",
+            "{{.Names}} {{.Image}} {{.Command}}",
+        ];
+        until("the ended container", || {
+            let message = worker.wsw(&of_it).out;
+            let expected = format!("{name} eon01/infinite:latest");
+            if message.starts_with(&expected) && message.contains("tail -f /dev/null") {
+                Ok(())
+            } else {
+                Err(message)
+            }
+        });
+        let exited = inspected(worker, &id);
+        assert_eq!(
+            (
+                &exited["Config"]["Hostname"],
+                &exited["NetworkSettings"]["IPAddress"]
+            ),
+            (&format!("box-{}", worker.id()).into(), &"".into())
+        );
+    }
 }

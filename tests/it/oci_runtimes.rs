@@ -87,18 +87,6 @@ fn check_like_runc(node: &Node) {
     assert!(run("-u web -e HOME=", "env").ok().contains("HOME=/www\n"));
 }
 
-#[test]
-fn newest_runtimes_behave_alike() {
-    let [crun, runc] = ["crun", "runc"].map(harness::conda_program);
-    require!(Root, harness::has_conda_programs());
-    for (name, path, other) in [("crun", crun, "runc"), ("runc", runc, "crun")] {
-        let start = format!("exec {} \"$@\"", path.display());
-        let (node, _programs) = node_with(&[(name, &start), (other, "exit 1")], &[]);
-        check_exit_codes(&node);
-        check_like_runc(&node);
-    }
-}
-
 /// A stand-in for the shim after containerd 2.3: it needs `BootstrapParams`, and prints `BootstrapResult`.
 #[test]
 fn supports_the_bootstrap_protocol() {
@@ -140,11 +128,6 @@ fn wait_reason(node: &Node, service: &str, reason: &str) {
     until_value("the scheduler's reason", error, |error| {
         error.as_ref().is_some_and(|error| error.contains(reason))
     });
-}
-
-#[test]
-fn crun_needs_no_runc() {
-    check_runtime("crun", "runc");
 }
 
 #[test]
@@ -202,100 +185,6 @@ fn versions(node: &Node) -> BTreeSet<u64> {
             serde_json::from_slice::<serde_json::Value>(&bytes).ok()?["api"].as_u64()
         })
         .collect()
-}
-
-#[test]
-fn supports_version_3_of_the_task_api() {
-    let newer = harness::newer_shim();
-    require!(Root, Prerequisite::Path(newer.clone(), "run scripts/setup"));
-    let (mut node, _programs) = node_with(
-        &[(
-            "containerd-shim-runc-v2",
-            &format!("exec {} \"$@\"", newer.display()),
-        )],
-        &[],
-    );
-    node.line("service create --name infinite_service --restart-delay 10ms eon01/infinite")
-        .ok();
-    assert_eq!(versions(&node), BTreeSet::from([3]));
-    node.wsw(&["service", "scale", "infinite_service=2"]).ok();
-    node.wsw(&["service", "scale", "infinite_service=20"]).ok();
-    let before = node.running("infinite_service");
-    assert_eq!((before.len(), contained(node.data_root()).len()), (20, 20));
-    // Inspection, a killed task and a killed daemon behave as with the older version.
-    let name = node
-        .wsw(&["ps", "--format", "{{.Names}}"])
-        .ok()
-        .lines()
-        .next()
-        .expect("there are twenty")
-        .to_owned();
-    assert_eq!(node.wsw(&["exec", &name, "hostname"]).ok().trim().len(), 12);
-    assert_eq!(node.wsw(&["exec", &name, "sh", "-c", "exit 9"]).code, 9);
-    assert!(node.wsw(&["top", &name]).ok().contains("tail -f /dev/null"));
-    let stats = node
-        .wsw(&[
-            "stats",
-            "--no-stream",
-            "--format",
-            "{{.MemUsage}} {{.PIDs}}",
-            &name,
-        ])
-        .ok();
-    assert!(
-        stats.contains("iB / ") && stats.trim().ends_with(" 1"),
-        "{stats}"
-    );
-    let (victim, pid) = before.iter().next().expect("there are twenty");
-    harness::kill(*pid as i32, rustix::process::Signal::KILL);
-    let dead = node.wait_task("infinite_service", "failed");
-    assert_eq!(
-        (&dead["ID"], &dead["Status"]["Err"]),
-        (
-            &serde_json::json!(victim),
-            &serde_json::json!("task: non-zero exit (137)")
-        )
-    );
-    let after = node.wait_running("infinite_service", 20);
-    assert_eq!(
-        after
-            .keys()
-            .filter(|task| before.contains_key(*task))
-            .count(),
-        19
-    );
-    node.kill();
-    node.restart();
-    until("the same twenty", || {
-        if node.running("infinite_service") == after {
-            Ok(())
-        } else {
-            Err(format!("{:?}", node.running("infinite_service")))
-        }
-    });
-    check_exit_codes(&node);
-    // Shims of both versions side by side.
-    node.line(&format!(
-        "service create --name older --container-label wsw.runtime={SHIM} eon01/infinite"
-    ))
-    .ok();
-    assert_eq!(versions(&node), BTreeSet::from([2, 3]));
-    // Killing a shim stops its own tasks only.
-    let shims = shims_of(&node, "infinite_service");
-    assert_eq!(shims.len(), 2, "sixteen tasks each");
-    harness::kill(shims[1], rustix::process::Signal::KILL);
-    until("the tasks of one shim to be replaced", || {
-        let now = node.running("infinite_service");
-        let kept = after.keys().filter(|task| now.contains_key(*task)).count();
-        if now.len() == 20 && kept < 20 {
-            Ok(())
-        } else {
-            Err(format!("{} run, {kept} as before", now.len()))
-        }
-    });
-    node.line("service rm infinite_service older nosuch text three")
-        .ok();
-    wait_gone(&node);
 }
 
 #[test]
@@ -376,33 +265,149 @@ fn additional_shims_are_selected_by_name() {
     wait_gone(&node);
 }
 
-/// From its second container on, a profile's filter is not compiled again.
-#[test]
-fn each_container_gets_the_filter_of_its_profile() {
-    require!(Root, Prerequisite::Program("crun"));
-    let (node, directory) = node_with(&[], &[]);
-    let probe = "/bin/busybox mkdir d && echo mkdir; /bin/busybox ln -sf a b && echo symlink; /bin/busybox rm -rf d b";
-    let pairs = [("mkdir", "symlink\n"), ("symlink", "mkdir\n")];
-    for (number, (denied, allowed)) in pairs.iter().cycle().take(4).enumerate() {
-        let rule = serde_json::json!({"names": [denied, format!("{denied}at")], "action": "SCMP_ACT_ERRNO"});
-        let profile = serde_json::json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]});
-        let file = directory.path().join("profile.json");
-        std::fs::write(&file, profile.to_string()).unwrap();
-        let option = format!("--security-opt seccomp={}", file.display());
-        let script: &[&[&str]] = &[&["sh", "-c", probe]];
-        let run = format!("run --rm {option} {INFINITE}");
-        assert_eq!(node.line_with(&run, script).ok(), *allowed, "run {number}");
-        node.line(&format!("run -d --name box {option} {INFINITE}"))
-            .ok();
-        assert_eq!(
-            node.line_with("exec box", script).ok(),
-            *allowed,
-            "exec {number}"
+mod long {
+    use super::*;
+
+    #[test]
+    fn newest_runtimes_behave_alike() {
+        let [crun, runc] = ["crun", "runc"].map(harness::conda_program);
+        require!(Root, harness::has_conda_programs());
+        for (name, path, other) in [("crun", crun, "runc"), ("runc", runc, "crun")] {
+            let start = format!("exec {} \"$@\"", path.display());
+            let (node, _programs) = node_with(&[(name, &start), (other, "exit 1")], &[]);
+            check_exit_codes(&node);
+            check_like_runc(&node);
+        }
+    }
+
+    #[test]
+    fn crun_needs_no_runc() {
+        check_runtime("crun", "runc");
+    }
+
+    #[test]
+    fn supports_version_3_of_the_task_api() {
+        let newer = harness::newer_shim();
+        require!(Root, Prerequisite::Path(newer.clone(), "run scripts/setup"));
+        let (mut node, _programs) = node_with(
+            &[(
+                "containerd-shim-runc-v2",
+                &format!("exec {} \"$@\"", newer.display()),
+            )],
+            &[],
         );
-        let bundles = std::fs::read_dir(node.directory().join("e/oci/b")).unwrap();
-        let mut specs = bundles
-            .filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("config.json")).ok());
-        assert!(specs.any(|spec| spec.contains("run.oci.seccomp_bpf_data")));
-        node.line("rm -f box").ok();
+        node.line("service create --name infinite_service --restart-delay 10ms eon01/infinite")
+            .ok();
+        assert_eq!(versions(&node), BTreeSet::from([3]));
+        node.wsw(&["service", "scale", "infinite_service=2"]).ok();
+        node.wsw(&["service", "scale", "infinite_service=20"]).ok();
+        let before = node.running("infinite_service");
+        assert_eq!((before.len(), contained(node.data_root()).len()), (20, 20));
+        // Inspection, a killed task and a killed daemon behave as with the older version.
+        let name = node
+            .wsw(&["ps", "--format", "{{.Names}}"])
+            .ok()
+            .lines()
+            .next()
+            .expect("there are twenty")
+            .to_owned();
+        assert_eq!(node.wsw(&["exec", &name, "hostname"]).ok().trim().len(), 12);
+        assert_eq!(node.wsw(&["exec", &name, "sh", "-c", "exit 9"]).code, 9);
+        assert!(node.wsw(&["top", &name]).ok().contains("tail -f /dev/null"));
+        let stats = node
+            .wsw(&[
+                "stats",
+                "--no-stream",
+                "--format",
+                "{{.MemUsage}} {{.PIDs}}",
+                &name,
+            ])
+            .ok();
+        assert!(
+            stats.contains("iB / ") && stats.trim().ends_with(" 1"),
+            "{stats}"
+        );
+        let (victim, pid) = before.iter().next().expect("there are twenty");
+        harness::kill(*pid as i32, rustix::process::Signal::KILL);
+        let dead = node.wait_task("infinite_service", "failed");
+        assert_eq!(
+            (&dead["ID"], &dead["Status"]["Err"]),
+            (
+                &serde_json::json!(victim),
+                &serde_json::json!("task: non-zero exit (137)")
+            )
+        );
+        let after = node.wait_running("infinite_service", 20);
+        assert_eq!(
+            after
+                .keys()
+                .filter(|task| before.contains_key(*task))
+                .count(),
+            19
+        );
+        node.kill();
+        node.restart();
+        until("the same twenty", || {
+            if node.running("infinite_service") == after {
+                Ok(())
+            } else {
+                Err(format!("{:?}", node.running("infinite_service")))
+            }
+        });
+        check_exit_codes(&node);
+        // Shims of both versions side by side.
+        node.line(&format!(
+            "service create --name older --container-label wsw.runtime={SHIM} eon01/infinite"
+        ))
+        .ok();
+        assert_eq!(versions(&node), BTreeSet::from([2, 3]));
+        // Killing a shim stops its own tasks only.
+        let shims = shims_of(&node, "infinite_service");
+        assert_eq!(shims.len(), 2, "sixteen tasks each");
+        harness::kill(shims[1], rustix::process::Signal::KILL);
+        until("the tasks of one shim to be replaced", || {
+            let now = node.running("infinite_service");
+            let kept = after.keys().filter(|task| now.contains_key(*task)).count();
+            if now.len() == 20 && kept < 20 {
+                Ok(())
+            } else {
+                Err(format!("{} run, {kept} as before", now.len()))
+            }
+        });
+        node.line("service rm infinite_service older nosuch text three")
+            .ok();
+        wait_gone(&node);
+    }
+
+    /// From its second container on, a profile's filter is not compiled again.
+    #[test]
+    fn each_container_gets_the_filter_of_its_profile() {
+        require!(Root, Prerequisite::Program("crun"));
+        let (node, directory) = node_with(&[], &[]);
+        let probe = "/bin/busybox mkdir d && echo mkdir; /bin/busybox ln -sf a b && echo symlink; /bin/busybox rm -rf d b";
+        let pairs = [("mkdir", "symlink\n"), ("symlink", "mkdir\n")];
+        for (number, (denied, allowed)) in pairs.iter().cycle().take(4).enumerate() {
+            let rule = serde_json::json!({"names": [denied, format!("{denied}at")], "action": "SCMP_ACT_ERRNO"});
+            let profile =
+                serde_json::json!({"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [rule]});
+            let file = directory.path().join("profile.json");
+            std::fs::write(&file, profile.to_string()).unwrap();
+            let option = format!("--security-opt seccomp={}", file.display());
+            let script: &[&[&str]] = &[&["sh", "-c", probe]];
+            let run = format!("run --rm {option} {INFINITE}");
+            assert_eq!(node.line_with(&run, script).ok(), *allowed, "run {number}");
+            node.line(&format!("run -d --name box {option} {INFINITE}"))
+                .ok();
+            assert_eq!(
+                node.line_with("exec box", script).ok(),
+                *allowed,
+                "exec {number}"
+            );
+            let bundles = std::fs::read_dir(node.directory().join("e/oci/b")).unwrap();
+            let mut specs = bundles
+                .filter_map(|it| std::fs::read_to_string(it.ok()?.path().join("config.json")).ok());
+            assert!(specs.any(|spec| spec.contains("run.oci.seccomp_bpf_data")));
+            node.line("rm -f box").ok();
+        }
     }
 }

@@ -104,131 +104,6 @@ fn a_memory_limit_includes_swap() {
 }
 
 #[test]
-fn read_only_mounts_are_recursive() {
-    require!(Root);
-    let node = node_with_image();
-    let source = node.directory().join("src");
-    let below = source.join("below");
-    std::fs::create_dir_all(&below).expect("the directory is writable");
-    run(Command::new("mount")
-        .args(["-t", "tmpfs", "none"])
-        .arg(&below))
-    .ok();
-    let script = "for at in /data /data/below; do touch $at/x 2>/dev/null && echo written || echo refused; done";
-    let mount = |more: &str| format!("type=bind,source={},target=/data{more}", source.display());
-    for (name, more, lines) in [
-        ("deep", ",readonly", "refused\nrefused\n"),
-        (
-            "forced",
-            ",readonly,bind-propagation=rprivate,bind-recursive=readonly",
-            "refused\nrefused\n",
-        ),
-        (
-            "shallow",
-            ",readonly,bind-recursive=writable",
-            "refused\nwritten\n",
-        ),
-        (
-            "alone",
-            ",readonly,bind-recursive=disabled",
-            "refused\nrefused\n",
-        ),
-        ("open", "", "written\nwritten\n"),
-    ] {
-        assert_eq!(
-            output_of(&node, name, &["--mount", &mount(more)], script),
-            lines,
-            "{name}"
-        );
-    }
-    let device = format!(
-        "type=volume,source=elsewhere,target=/data,volume-opt=type=none,\"volume-opt=o=bind,ro\",volume-opt=device={}",
-        source.display()
-    );
-    assert_eq!(
-        output_of(&node, "volume", &["--mount", &device], script),
-        "refused\nrefused\n"
-    );
-}
-
-#[test]
-fn exited_containers_keep_their_volumes() {
-    require!(Root);
-    let mut node = node_with_image();
-    let mounts = [
-        "--mount",
-        "source=kept-{{.Service.Name}},target=/data",
-        "--mount",
-        "target=/own",
-    ];
-    output_of(
-        &node,
-        "one",
-        &mounts,
-        "echo precious >/data/file; echo own >/own/file",
-    );
-    let id = node
-        .wsw(&["ps", "-aq", "--no-trunc"])
-        .ok()
-        .trim()
-        .to_owned();
-    let all = || {
-        node.wsw(&["volume", "ls", "-q"])
-            .ok()
-            .lines()
-            .map(str::to_owned)
-            .collect::<Vec<_>>()
-    };
-    let volumes = all();
-    assert_eq!(
-        (volumes.len(), volumes.contains(&"kept-one".to_owned())),
-        (2, true),
-        "{volumes:?}"
-    );
-    let in_use = |node: &Node| {
-        for volume in &volumes {
-            let refused = node.wsw(&["volume", "rm", "-f", volume]).failed();
-            assert_eq!(
-                refused.trim(),
-                format!("Error response from daemon: remove {volume}: volume is in use - [{id}]")
-            );
-        }
-        assert_eq!(
-            node.wsw(&["volume", "prune", "-af"]).ok(),
-            "Total reclaimed space: 0B\n"
-        );
-    };
-    in_use(&node);
-    node.terminate();
-    node.restart();
-    until("the node to be back", || {
-        node.wsw(&["ps", "-aq", "--no-trunc"])
-            .ok()
-            .contains(&id)
-            .then_some(())
-            .ok_or("not yet".to_owned())
-    });
-    in_use(&node);
-    let file = node.data_root().join("volumes/kept-one/_data/file");
-    assert_eq!(
-        std::fs::read_to_string(&file).expect("it was kept"),
-        "precious\n"
-    );
-    // A removed container uses no volumes. `rm -v` also removes anonymous ones.
-    node.wsw(&["rm", "-v", &id]).ok();
-    assert_eq!(node.wsw(&["volume", "ls", "-q"]).ok(), "kept-one\n");
-    node.wsw(&["volume", "rm", "kept-one"]).ok();
-    output_of(&node, "two", &mounts, "true");
-    node.wsw(&["service", "rm", "two"]).ok();
-    until("its own volume to go", || {
-        match node.wsw(&["volume", "ls", "-q"]).ok() {
-            left if left == "kept-two\n" => Ok(()),
-            left => Err(left),
-        }
-    });
-}
-
-#[test]
 fn forced_removal_releases_volumes() {
     require!(Root);
     let node = node_with_image();
@@ -316,4 +191,136 @@ fn avoids_address_ranges_in_use() {
         found.starts_with("192.168.") && found.ends_with("/26\n"),
         "{found}"
     );
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn read_only_mounts_are_recursive() {
+        require!(Root);
+        let node = node_with_image();
+        let source = node.directory().join("src");
+        let below = source.join("below");
+        std::fs::create_dir_all(&below).expect("the directory is writable");
+        run(Command::new("mount")
+            .args(["-t", "tmpfs", "none"])
+            .arg(&below))
+        .ok();
+        let script = "for at in /data /data/below; do touch $at/x 2>/dev/null && echo written || echo refused; done";
+        let mount =
+            |more: &str| format!("type=bind,source={},target=/data{more}", source.display());
+        for (name, more, lines) in [
+            ("deep", ",readonly", "refused\nrefused\n"),
+            (
+                "forced",
+                ",readonly,bind-propagation=rprivate,bind-recursive=readonly",
+                "refused\nrefused\n",
+            ),
+            (
+                "shallow",
+                ",readonly,bind-recursive=writable",
+                "refused\nwritten\n",
+            ),
+            (
+                "alone",
+                ",readonly,bind-recursive=disabled",
+                "refused\nrefused\n",
+            ),
+            ("open", "", "written\nwritten\n"),
+        ] {
+            assert_eq!(
+                output_of(&node, name, &["--mount", &mount(more)], script),
+                lines,
+                "{name}"
+            );
+        }
+        let device = format!(
+            "type=volume,source=elsewhere,target=/data,volume-opt=type=none,\"volume-opt=o=bind,ro\",volume-opt=device={}",
+            source.display()
+        );
+        assert_eq!(
+            output_of(&node, "volume", &["--mount", &device], script),
+            "refused\nrefused\n"
+        );
+    }
+
+    #[test]
+    fn exited_containers_keep_their_volumes() {
+        require!(Root);
+        let mut node = node_with_image();
+        let mounts = [
+            "--mount",
+            "source=kept-{{.Service.Name}},target=/data",
+            "--mount",
+            "target=/own",
+        ];
+        output_of(
+            &node,
+            "one",
+            &mounts,
+            "echo precious >/data/file; echo own >/own/file",
+        );
+        let id = node
+            .wsw(&["ps", "-aq", "--no-trunc"])
+            .ok()
+            .trim()
+            .to_owned();
+        let all = || {
+            node.wsw(&["volume", "ls", "-q"])
+                .ok()
+                .lines()
+                .map(str::to_owned)
+                .collect::<Vec<_>>()
+        };
+        let volumes = all();
+        assert_eq!(
+            (volumes.len(), volumes.contains(&"kept-one".to_owned())),
+            (2, true),
+            "{volumes:?}"
+        );
+        let in_use = |node: &Node| {
+            for volume in &volumes {
+                let refused = node.wsw(&["volume", "rm", "-f", volume]).failed();
+                assert_eq!(
+                    refused.trim(),
+                    format!(
+                        "Error response from daemon: remove {volume}: volume is in use - [{id}]"
+                    )
+                );
+            }
+            assert_eq!(
+                node.wsw(&["volume", "prune", "-af"]).ok(),
+                "Total reclaimed space: 0B\n"
+            );
+        };
+        in_use(&node);
+        node.terminate();
+        node.restart();
+        until("the node to be back", || {
+            node.wsw(&["ps", "-aq", "--no-trunc"])
+                .ok()
+                .contains(&id)
+                .then_some(())
+                .ok_or("not yet".to_owned())
+        });
+        in_use(&node);
+        let file = node.data_root().join("volumes/kept-one/_data/file");
+        assert_eq!(
+            std::fs::read_to_string(&file).expect("it was kept"),
+            "precious\n"
+        );
+        // A removed container uses no volumes. `rm -v` also removes anonymous ones.
+        node.wsw(&["rm", "-v", &id]).ok();
+        assert_eq!(node.wsw(&["volume", "ls", "-q"]).ok(), "kept-one\n");
+        node.wsw(&["volume", "rm", "kept-one"]).ok();
+        output_of(&node, "two", &mounts, "true");
+        node.wsw(&["service", "rm", "two"]).ok();
+        until("its own volume to go", || {
+            match node.wsw(&["volume", "ls", "-q"]).ok() {
+                left if left == "kept-two\n" => Ok(()),
+                left => Err(left),
+            }
+        });
+    }
 }

@@ -22,44 +22,6 @@ fn sockets(node: &Node) -> Vec<PathBuf> {
 }
 
 #[test]
-fn a_stopped_shim_loses_no_container() {
-    require!(Root);
-    let mut node = node_with_image();
-    node.line("service create --name web --replicas 3 eon01/infinite")
-        .ok();
-    let (before, shims) = (node.running("web"), shims_of(&node, "web"));
-    assert_eq!(shims.len(), 1, "the tasks of a service share one");
-    let names = node.wsw(&["ps", "--format", "{{.Names}}"]).ok();
-    let name = names.lines().next().expect("three run");
-    kill(shims[0], Signal::STOP);
-    node.line("service create --name other eon01/infinite").ok();
-    node.wsw(&["exec", name, "true"]).ok();
-
-    node.kill();
-    kill(shims[0], Signal::STOP);
-    node.restart();
-    node.wsw(&["exec", name, "true"]).ok();
-    assert_eq!(node.running("web"), before);
-    node.wsw(&["service", "rm", "web", "other"]).ok();
-    wait_gone(&node);
-}
-
-#[test]
-fn a_stopped_wasm_shim_loses_no_task() {
-    let mut node = Node::swarm();
-    let create = format!("service create --name ticks {}", guest("tick").display());
-    node.line(&create).ok();
-    let before = node.running("ticks");
-    let shim = *before.values().next().expect("one runs") as i32;
-    node.kill();
-    kill(shim, Signal::STOP);
-    node.restart();
-    node.line("service scale ticks=2").ok();
-    let now = node.running("ticks");
-    assert!(before.iter().all(|(task, pid)| now.get(task) == Some(pid)));
-}
-
-#[test]
 fn large_services_use_several_shims() {
     require!(Root);
     let mut node = node_with_image();
@@ -145,4 +107,50 @@ fn unused_cgroups_are_removed() {
     node.wsw(&["swarm", "leave", "--force"]).ok();
     assert_eq!(node.terminate(), Some(0));
     wait_none("");
+}
+
+mod long {
+    use super::*;
+
+    mod strict {
+        use super::*;
+
+        #[test]
+        fn a_stopped_shim_loses_no_container() {
+            require!(Root);
+            let mut node = node_with_image();
+            node.line("service create --name web --replicas 3 eon01/infinite")
+                .ok();
+            let (before, shims) = (node.running("web"), shims_of(&node, "web"));
+            assert_eq!(shims.len(), 1, "the tasks of a service share one");
+            let names = node.wsw(&["ps", "--format", "{{.Names}}"]).ok();
+            let name = names.lines().next().expect("three run");
+            kill(shims[0], Signal::STOP);
+            node.line("service create --name other eon01/infinite").ok();
+            node.wsw(&["exec", name, "true"]).ok();
+
+            node.kill();
+            kill(shims[0], Signal::STOP);
+            node.restart();
+            node.wsw(&["exec", name, "true"]).ok();
+            assert_eq!(node.running("web"), before);
+            node.wsw(&["service", "rm", "web", "other"]).ok();
+            wait_gone(&node);
+        }
+
+        #[test]
+        fn a_stopped_wasm_shim_loses_no_task() {
+            let mut node = Node::swarm();
+            let create = format!("service create --name ticks {}", guest("tick").display());
+            node.line(&create).ok();
+            let before = node.running("ticks");
+            let shim = *before.values().next().expect("one runs") as i32;
+            node.kill();
+            kill(shim, Signal::STOP);
+            node.restart();
+            node.line("service scale ticks=2").ok();
+            let now = node.running("ticks");
+            assert!(before.iter().all(|(task, pid)| now.get(task) == Some(pid)));
+        }
+    }
 }

@@ -108,42 +108,46 @@ fn uses_the_stop_signal_of_image_or_service() {
     }
 }
 
-#[test]
-fn kills_containers_after_the_grace_period() {
-    require!(Root);
-    let node = node();
-    serve(&node, "scaled", DEAF, &["--stop-grace-period", "2s"]);
-    node.wsw(&["service", "scale", "scaled=0"]).ok();
-    ends_with(&node, "scaled", 137);
-    for (number, client) in clients().iter().enumerate() {
-        let id = serve(&node, &format!("stopped{number}"), DEAF, &[]);
-        assert_eq!(
-            run(&mut node.client(client, &["stop", "-t", "1", &id]))
-                .ok()
-                .trim(),
-            id
-        );
-        ends_with(&node, &format!("stopped{number}"), 137);
-        // Signal chosen by the user.
-        let id = serve(&node, &format!("signalled{number}"), SCRIPT, &[]);
-        run(&mut node.client(client, &["kill", "--signal", "HUP", &id])).ok();
-        ends_with(&node, &format!("signalled{number}"), 33);
-    }
-    // The container of a removed service is stopped in the same way.
-    let id = serve(&node, "removed", DEAF, &["--stop-grace-period", "1s"]);
-    let pid = node.json(&format!("/containers/{id}/json"))["State"]["Pid"]
-        .as_i64()
-        .expect("a process");
-    node.wsw(&["service", "rm", "removed"]).ok();
-    until("its process to be gone", || {
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        if status.is_empty()
-            || status.contains("\nState:\tZ")
-            || !Path::new(&format!("/proc/{pid}")).exists()
-        {
-            Ok(())
-        } else {
-            Err(status)
+mod long {
+    use super::*;
+
+    #[test]
+    fn kills_containers_after_the_grace_period() {
+        require!(Root);
+        let node = node();
+        serve(&node, "scaled", DEAF, &["--stop-grace-period", "2s"]);
+        node.wsw(&["service", "scale", "scaled=0"]).ok();
+        ends_with(&node, "scaled", 137);
+        for (number, client) in clients().iter().enumerate() {
+            let id = serve(&node, &format!("stopped{number}"), DEAF, &[]);
+            assert_eq!(
+                run(&mut node.client(client, &["stop", "-t", "1", &id]))
+                    .ok()
+                    .trim(),
+                id
+            );
+            ends_with(&node, &format!("stopped{number}"), 137);
+            // Signal chosen by the user.
+            let id = serve(&node, &format!("signalled{number}"), SCRIPT, &[]);
+            run(&mut node.client(client, &["kill", "--signal", "HUP", &id])).ok();
+            ends_with(&node, &format!("signalled{number}"), 33);
         }
-    });
+        // The container of a removed service is stopped in the same way.
+        let id = serve(&node, "removed", DEAF, &["--stop-grace-period", "1s"]);
+        let pid = node.json(&format!("/containers/{id}/json"))["State"]["Pid"]
+            .as_i64()
+            .expect("a process");
+        node.wsw(&["service", "rm", "removed"]).ok();
+        until("its process to be gone", || {
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+            if status.is_empty()
+                || status.contains("\nState:\tZ")
+                || !Path::new(&format!("/proc/{pid}")).exists()
+            {
+                Ok(())
+            } else {
+                Err(status)
+            }
+        });
+    }
 }

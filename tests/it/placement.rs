@@ -2,7 +2,7 @@
 //! reservations and settings.
 
 use crate::harness::{Node, Setup, free_tcp_port, guest_path, run, until, until_value};
-use crate::rolling::wait_update;
+use crate::strict::rolling::wait_update;
 
 /// Waits until `service ps` shows all of these texts.
 fn shows(node: &Node, service: &str, words: &[&str]) {
@@ -319,60 +319,6 @@ fn a_missing_runtime_keeps_the_task_pending() {
     );
 }
 
-/// Settings apply immediately, including those that equal Swarm's defaults.
-#[test]
-fn swarm_settings_apply_immediately() {
-    let node = Node::swarm();
-    let spec = |field: &str| node.json("/swarm")["Spec"][field].clone();
-    assert_eq!(spec("Dispatcher")["HeartbeatPeriod"], 1_000_000_000_u64);
-    node.line(
-        "swarm update --dispatcher-heartbeat 5s --task-history-limit 1 --cert-expiry 1h \
-         --snapshot-interval 77",
-    )
-    .ok();
-    assert_eq!(spec("Dispatcher")["HeartbeatPeriod"], 5_000_000_000_u64);
-    assert_eq!(
-        (
-            spec("Orchestration")["TaskHistoryRetentionLimit"].as_i64(),
-            spec("Raft")["SnapshotInterval"].as_i64()
-        ),
-        (Some(1), Some(77))
-    );
-    let message = node
-        .wsw(&["swarm", "update", "--cert-expiry", "59m"])
-        .failed();
-    assert!(
-        message.contains("minimum certificate expiry time is: 1h0m0s"),
-        "{message}"
-    );
-    assert!(
-        node.wsw(&["node", "demote", "self"])
-            .failed()
-            .contains("attempting to demote the last manager of the swarm")
-    );
-    // The history keeps one terminated task per slot now.
-    node.wsw(&[
-        "service",
-        "create",
-        "--name",
-        "ticking",
-        &guest_path("tick"),
-    ])
-    .ok();
-    for _ in 0..3 {
-        node.wsw(&["service", "update", "--force", "ticking"]).ok();
-    }
-    until("a short history", || {
-        let tasks = node.tasks("ticking").len();
-        if tasks == 1 {
-            Ok(())
-        } else {
-            Err(format!("{tasks} tasks"))
-        }
-    });
-    assert_eq!(node.running("ticking").len(), 1);
-}
-
 /// An update reports its completion, so that clients stop waiting. A rollback is reported in the
 /// same way.
 #[test]
@@ -410,4 +356,62 @@ fn updates_and_rollbacks_report_completion() {
         .ok();
     let fourth = node.wait_running("ticking", 3);
     assert!(third.keys().all(|id| fourth.contains_key(id)));
+}
+
+mod long {
+    use super::*;
+
+    /// Settings apply immediately, including those that equal Swarm's defaults.
+    #[test]
+    fn swarm_settings_apply_immediately() {
+        let node = Node::swarm();
+        let spec = |field: &str| node.json("/swarm")["Spec"][field].clone();
+        assert_eq!(spec("Dispatcher")["HeartbeatPeriod"], 1_000_000_000_u64);
+        node.line(
+            "swarm update --dispatcher-heartbeat 5s --task-history-limit 1 --cert-expiry 1h \
+         --snapshot-interval 77",
+        )
+        .ok();
+        assert_eq!(spec("Dispatcher")["HeartbeatPeriod"], 5_000_000_000_u64);
+        assert_eq!(
+            (
+                spec("Orchestration")["TaskHistoryRetentionLimit"].as_i64(),
+                spec("Raft")["SnapshotInterval"].as_i64()
+            ),
+            (Some(1), Some(77))
+        );
+        let message = node
+            .wsw(&["swarm", "update", "--cert-expiry", "59m"])
+            .failed();
+        assert!(
+            message.contains("minimum certificate expiry time is: 1h0m0s"),
+            "{message}"
+        );
+        assert!(
+            node.wsw(&["node", "demote", "self"])
+                .failed()
+                .contains("attempting to demote the last manager of the swarm")
+        );
+        // The history keeps one terminated task per slot now.
+        node.wsw(&[
+            "service",
+            "create",
+            "--name",
+            "ticking",
+            &guest_path("tick"),
+        ])
+        .ok();
+        for _ in 0..3 {
+            node.wsw(&["service", "update", "--force", "ticking"]).ok();
+        }
+        until("a short history", || {
+            let tasks = node.tasks("ticking").len();
+            if tasks == 1 {
+                Ok(())
+            } else {
+                Err(format!("{tasks} tasks"))
+            }
+        });
+        assert_eq!(node.running("ticking").len(), 1);
+    }
 }

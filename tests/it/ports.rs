@@ -15,46 +15,6 @@ fn hello(node: &Node, name: &str, port: u16, replicas: &str, more: &[&str]) {
     .ok();
 }
 
-/// No request fails while the service is scaled up and down.
-#[test]
-fn scaling_loses_no_request() {
-    let node = Node::swarm();
-    let port = free_tcp_port();
-    hello(&node, "hello", port, "4", &[]);
-    let done = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let clients: Vec<_> = ["/", "/wait/300", "/wait/50"]
-            .into_iter()
-            .map(|path| {
-                let done = &done;
-                scope.spawn(move || {
-                    let mut answers = 0_usize;
-                    while !done.load(Ordering::Relaxed) {
-                        let answer = harness::get(port, path)?;
-                        if answer.status != 200 {
-                            return Err(format!("{path} after {answers} answers: {answer:?}"));
-                        }
-                        answers += 1;
-                    }
-                    Ok(answers)
-                })
-            })
-            .collect();
-        for replicas in ["1", "4", "2", "5", "1"] {
-            node.wsw(&["service", "scale", &format!("hello={replicas}")])
-                .ok();
-        }
-        done.store(true, Ordering::Relaxed);
-        for client in clients {
-            let answers = client.join().expect("the client does not panic");
-            assert!(
-                answers.as_ref().is_ok_and(|count| *count > 0),
-                "{answers:?}"
-            );
-        }
-    });
-}
-
 /// The service remains, the reason is displayed, and the daemon retries.
 #[test]
 fn an_occupied_port_is_retried() {
@@ -189,4 +149,48 @@ fn clients_wait_for_free_file_descriptors() {
         .expect("it waited, and was answered");
     assert_eq!(answer.status, 200);
     assert_eq!(node.wait_running("hello", 1).len(), 1);
+}
+
+mod strict {
+    use super::*;
+
+    /// No request fails while the service is scaled up and down.
+    #[test]
+    fn scaling_loses_no_request() {
+        let node = Node::swarm();
+        let port = free_tcp_port();
+        hello(&node, "hello", port, "4", &[]);
+        let done = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let clients: Vec<_> = ["/", "/wait/300", "/wait/50"]
+                .into_iter()
+                .map(|path| {
+                    let done = &done;
+                    scope.spawn(move || {
+                        let mut answers = 0_usize;
+                        while !done.load(Ordering::Relaxed) {
+                            let answer = harness::get(port, path)?;
+                            if answer.status != 200 {
+                                return Err(format!("{path} after {answers} answers: {answer:?}"));
+                            }
+                            answers += 1;
+                        }
+                        Ok(answers)
+                    })
+                })
+                .collect();
+            for replicas in ["1", "4", "2", "5", "1"] {
+                node.wsw(&["service", "scale", &format!("hello={replicas}")])
+                    .ok();
+            }
+            done.store(true, Ordering::Relaxed);
+            for client in clients {
+                let answers = client.join().expect("the client does not panic");
+                assert!(
+                    answers.as_ref().is_ok_and(|count| *count > 0),
+                    "{answers:?}"
+                );
+            }
+        });
+    }
 }

@@ -7,7 +7,7 @@ use crate::harness::{
     Cluster, Managers, Node, Prerequisite::Program, Root, Setup, SmallDisk, WAN, Workload,
     free_tcp_port, guest, guest_path, load_everywhere, require, until, until_value,
 };
-use crate::volume_backups::{back_up, set_labels, with_repository};
+use crate::strict::volume_backups::{back_up, set_labels, with_repository};
 use serde_json::Value;
 use std::fs;
 use std::net::TcpListener;
@@ -39,7 +39,7 @@ fn wait_well(manager: &Node) {
 fn every_kind_has_a_test() {
     let tests = [
         include_str!("problems.rs"),
-        include_str!("problems_routes.rs"),
+        include_str!("long/problems_routes.rs"),
         include_str!("alerts.rs"),
         include_str!("recovery.rs"),
     ]
@@ -282,128 +282,6 @@ fn of_a_dead_home(workload: Workload) {
     wait_well(manager);
 }
 
-#[test]
-fn of_a_container_whose_home_is_dead() {
-    require!(Root);
-    of_a_dead_home(Workload::Container);
-}
-
-#[test]
-fn of_a_wasm_task_whose_home_is_dead() {
-    of_a_dead_home(Workload::Wasm);
-}
-
-#[test]
-fn of_many_nodes() {
-    let (mut cluster, inbox) = (cluster(5), Inbox::start());
-    let ids: Vec<String> = cluster.workers.iter().map(Node::id).collect();
-    let tick = guest_path("tick");
-    for (name, flags) in [
-        (
-            "once",
-            "--restart-condition none --constraint node.role==worker".to_owned(),
-        ),
-        (
-            "edge",
-            format!(
-                "--label wsw.offline=keep --label wsw.alert=1s --constraint node.id=={}",
-                ids[0]
-            ),
-        ),
-    ] {
-        cluster
-            .manager
-            .line(&format!("service create -q --name {name} {flags} {tick}"))
-            .ok();
-    }
-    cluster.set_heartbeat("1s");
-    cluster.workers.iter_mut().for_each(Node::kill);
-    let manager = &cluster.manager;
-    ids.iter().for_each(|id| cluster.wait_state(id, "down"));
-    let problems = [
-        ("nodes", "nodes down"),
-        ("once", "not running"),
-        ("edge", "cut off"),
-    ];
-    let [many, once, edge] = problems.map(|(name, kind)| manager.problem(name, kind));
-    inbox.subscribe(manager);
-    [&many, &once, &edge]
-        .into_iter()
-        .for_each(|it| inbox.wait_status(it, "open"));
-    manager.fix(&edge, &[("NODE", &ids[0])]).ok();
-    manager.fix(&many, &[("NODES", &ids[1..].join(" "))]).ok();
-    manager
-        .line("service update -d --constraint-rm node.role==worker once")
-        .ok();
-    manager.fix(&once, &[]).ok();
-    manager.line("service rm edge").ok();
-    [&many, &once, &edge]
-        .into_iter()
-        .for_each(|it| inbox.wait_status(it, "resolved"));
-}
-
-#[test]
-fn of_managers() {
-    let flags = WAN.map(str::to_owned).to_vec();
-    let node = |_| {
-        Cluster::apart_of(hurried(Setup {
-            flags: flags.clone(),
-            ..Setup::default()
-        }))
-    };
-    let (mut managers, inbox) = (Managers::with(3, node), Inbox::start());
-    inbox.subscribe(&managers.nodes[0]);
-    let drain = format!("node update --availability drain {}", managers.ids[2]);
-    until_value(
-        "the drain",
-        || managers.nodes[0].line(&drain).code,
-        |code| *code == 0,
-    );
-    managers.nodes[2].kill();
-    let first = &managers.nodes[0];
-    inbox.follow(
-        first,
-        &first.problem(&managers.ids[2], "manager unreachable"),
-        || (),
-        &[],
-    );
-    managers.nodes[1].kill();
-    let first = &managers.nodes[0];
-    // The leader takes this write, and can never commit it.
-    let write = ["config", "create", "pending", "/proc/version"];
-    let _client =
-        crate::harness::Follow::start(&mut first.client(crate::harness::WSW.as_ref(), &write));
-    let problem = first.problem("swarm", "no leader");
-    inbox.wait_status(&problem, "open");
-    first.fix(&problem, &[]).ok();
-    inbox.wait_status(&problem, "resolved");
-}
-
-#[test]
-fn of_a_full_disk_on_the_leader() {
-    require!(Root);
-    let (disk, inbox) = (SmallDisk::mount(), Inbox::start());
-    let setup = Setup {
-        data_root: Some(disk.path().join("d")),
-        ..Setup::default()
-    };
-    let manager = Node::swarm_with(hurried(setup));
-    inbox.subscribe(&manager);
-    let filler = disk.fill();
-    let file = fs::OpenOptions::new().write(true).open(&filler).unwrap();
-    // Whatever the log can still take, somebody is told.
-    until("a message", || {
-        inbox
-            .received("all")
-            .pop()
-            .ok_or_else(|| format!("{:?}", manager.problems()))
-    });
-    file.set_len(file.metadata().unwrap().len() - (4 << 20))
-        .unwrap();
-    let problem = manager.problem("", "disk full");
-    inbox.follow(&manager, &problem, || file.set_len(0).unwrap(), &[]);
-}
-
 fn of_a_failing_backup(workload: Workload, schedule: &str, kind: &str) {
     require!(Program("restic"));
     let (cluster, directory) = with_repository(workload.database_on(cluster(2), &[]), &[schedule]);
@@ -435,13 +313,139 @@ fn of_a_failing_backup(workload: Workload, schedule: &str, kind: &str) {
     inbox.follow(manager, &problem, repair, &[]);
 }
 
-#[test]
-fn of_a_failed_backup() {
-    of_a_failing_backup(Workload::Wasm, "=0 3 1 1 *", "backup failed");
-}
+mod long {
+    use super::*;
 
-#[test]
-fn overdue_backup_of_a_container() {
-    require!(Root);
-    of_a_failing_backup(Workload::Container, "=* * * * *", "backup overdue");
+    #[test]
+    fn of_a_container_whose_home_is_dead() {
+        require!(Root);
+        of_a_dead_home(Workload::Container);
+    }
+
+    #[test]
+    fn of_a_wasm_task_whose_home_is_dead() {
+        of_a_dead_home(Workload::Wasm);
+    }
+
+    #[test]
+    fn of_many_nodes() {
+        let (mut cluster, inbox) = (cluster(5), Inbox::start());
+        let ids: Vec<String> = cluster.workers.iter().map(Node::id).collect();
+        let tick = guest_path("tick");
+        for (name, flags) in [
+            (
+                "once",
+                "--restart-condition none --constraint node.role==worker".to_owned(),
+            ),
+            (
+                "edge",
+                format!(
+                    "--label wsw.offline=keep --label wsw.alert=1s --constraint node.id=={}",
+                    ids[0]
+                ),
+            ),
+        ] {
+            cluster
+                .manager
+                .line(&format!("service create -q --name {name} {flags} {tick}"))
+                .ok();
+        }
+        cluster.set_heartbeat("1s");
+        cluster.workers.iter_mut().for_each(Node::kill);
+        let manager = &cluster.manager;
+        ids.iter().for_each(|id| cluster.wait_state(id, "down"));
+        let problems = [
+            ("nodes", "nodes down"),
+            ("once", "not running"),
+            ("edge", "cut off"),
+        ];
+        let [many, once, edge] = problems.map(|(name, kind)| manager.problem(name, kind));
+        inbox.subscribe(manager);
+        [&many, &once, &edge]
+            .into_iter()
+            .for_each(|it| inbox.wait_status(it, "open"));
+        manager.fix(&edge, &[("NODE", &ids[0])]).ok();
+        manager.fix(&many, &[("NODES", &ids[1..].join(" "))]).ok();
+        manager
+            .line("service update -d --constraint-rm node.role==worker once")
+            .ok();
+        manager.fix(&once, &[]).ok();
+        manager.line("service rm edge").ok();
+        [&many, &once, &edge]
+            .into_iter()
+            .for_each(|it| inbox.wait_status(it, "resolved"));
+    }
+
+    #[test]
+    fn of_managers() {
+        let flags = WAN.map(str::to_owned).to_vec();
+        let node = |_| {
+            Cluster::apart_of(hurried(Setup {
+                flags: flags.clone(),
+                ..Setup::default()
+            }))
+        };
+        let (mut managers, inbox) = (Managers::with(3, node), Inbox::start());
+        inbox.subscribe(&managers.nodes[0]);
+        let drain = format!("node update --availability drain {}", managers.ids[2]);
+        until_value(
+            "the drain",
+            || managers.nodes[0].line(&drain).code,
+            |code| *code == 0,
+        );
+        managers.nodes[2].kill();
+        let first = &managers.nodes[0];
+        inbox.follow(
+            first,
+            &first.problem(&managers.ids[2], "manager unreachable"),
+            || (),
+            &[],
+        );
+        managers.nodes[1].kill();
+        let first = &managers.nodes[0];
+        // The leader takes this write, and can never commit it.
+        let write = ["config", "create", "pending", "/proc/version"];
+        let _client =
+            crate::harness::Follow::start(&mut first.client(crate::harness::WSW.as_ref(), &write));
+        let problem = first.problem("swarm", "no leader");
+        inbox.wait_status(&problem, "open");
+        first.fix(&problem, &[]).ok();
+        inbox.wait_status(&problem, "resolved");
+    }
+
+    #[test]
+    fn of_a_full_disk_on_the_leader() {
+        require!(Root);
+        let (disk, inbox) = (SmallDisk::mount(), Inbox::start());
+        let setup = Setup {
+            data_root: Some(disk.path().join("d")),
+            ..Setup::default()
+        };
+        let manager = Node::swarm_with(hurried(setup));
+        inbox.subscribe(&manager);
+        let filler = disk.fill();
+        let file = fs::OpenOptions::new().write(true).open(&filler).unwrap();
+        // Whatever the log can still take, somebody is told.
+        until("a message", || {
+            inbox
+                .received("all")
+                .pop()
+                .ok_or_else(|| format!("{:?}", manager.problems()))
+        });
+        file.set_len(file.metadata().unwrap().len() - (4 << 20))
+            .unwrap();
+        let problem = manager.problem("", "disk full");
+        inbox.follow(&manager, &problem, || file.set_len(0).unwrap(), &[]);
+    }
+
+    #[test]
+    fn of_a_failed_backup() {
+        of_a_failing_backup(Workload::Wasm, "=0 3 1 1 *", "backup failed");
+    }
+
+    #[test]
+    fn overdue_backup_of_a_container() {
+        require!(Root);
+        of_a_failing_backup(Workload::Container, "=* * * * *", "backup overdue");
+    }
 }

@@ -215,27 +215,31 @@ fn forwarded_port_follows_the_service() {
     }
 }
 
-#[test]
-fn large_copies_pass_the_manager_in_little_memory() {
-    require!(Root);
-    let (swarm, _) = Place::Remote.with_container(&[]);
-    let size: u64 = sized(100 << 20, 1 << 30);
-    let [sent, back] =
-        ["sent", "back"].map(|name| swarm.directory().join(name).display().to_string());
-    run(std::process::Command::new("sh")
-        .args(["-c", &format!("head -c {size} /dev/urandom >{sent}")]))
-    .ok();
-    let before = peak_memory_kib(swarm.pid());
-    swarm.wsw(&["cp", &sent, "box.1:/big"]).ok();
-    swarm.wsw(&["cp", "box.1:/big", &back]).ok();
-    run(std::process::Command::new("cmp").args([&sent, &back])).ok();
-    let grown = peak_memory_kib(swarm.pid()) - before;
-    assert!(grown < 48 << 10, "the manager grew by {grown} KiB");
-    // The answer comes while the client still sends.
-    let refused = swarm.api(
-        "PUT",
-        "/containers/box.1/archive?path=/no/where",
-        &vec![0; 16 << 20],
-    );
-    assert_eq!(refused.status, 404, "{refused:?}");
+mod long {
+    use super::*;
+
+    #[test]
+    fn large_copies_pass_the_manager_in_little_memory() {
+        require!(Root);
+        let (swarm, _) = Place::Remote.with_container(&[]);
+        let size: u64 = sized(100 << 20, 1 << 30);
+        let [sent, back] =
+            ["sent", "back"].map(|name| swarm.directory().join(name).display().to_string());
+        run(std::process::Command::new("sh")
+            .args(["-c", &format!("head -c {size} /dev/urandom >{sent}")]))
+        .ok();
+        let before = peak_memory_kib(swarm.pid());
+        swarm.wsw(&["cp", &sent, "box.1:/big"]).ok();
+        swarm.wsw(&["cp", "box.1:/big", &back]).ok();
+        run(std::process::Command::new("cmp").args([&sent, &back])).ok();
+        let grown = peak_memory_kib(swarm.pid()) - before;
+        assert!(grown < 48 << 10, "the manager grew by {grown} KiB");
+        // The answer comes while the client still sends.
+        let refused = swarm.api(
+            "PUT",
+            "/containers/box.1/archive?path=/no/where",
+            &vec![0; 16 << 20],
+        );
+        assert_eq!(refused.status, 404, "{refused:?}");
+    }
 }

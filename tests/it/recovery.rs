@@ -15,7 +15,7 @@ use std::time::Instant;
 const PASSWORD: &str = "correct horse";
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
-for_each_kind!(all_machines_are_lost);
+for_each_kind!(long: all_machines_are_lost);
 
 fn set_repository(manager: &Node, directory: &Path) {
     store(manager, "secret", "keys", PASSWORD);
@@ -214,62 +214,66 @@ fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
     assert_eq!(snapshots().lines().count(), 2);
 }
 
-#[test]
-fn faults_of_the_repository_are_problems() {
-    require!(Root, Program("restic"));
-    let (manager, disk, inbox) = (
-        Node::swarm_with(hurried(Setup::default())),
-        SmallDisk::mount(),
-        Inbox::start(),
-    );
-    inbox.subscribe(&manager);
-    set_repository(&manager, disk.path());
-    // The first backup does not wait for its schedule.
-    let backups = || manager.json("/wsw/swarm/backups");
-    until_value("the first backup", backups, |it| {
-        !it["Backup"]["Last"].is_null()
-    });
-    let fails = |command: &str, kind, reason: &str| {
-        let failed: Run = manager.line(command);
-        assert!(failed.code == 1 && failed.err.contains(reason), "{failed}");
-        manager.problem("swarm", kind)
-    };
+mod long {
+    use super::*;
 
-    store(&manager, "secret", "keys", "wrong");
-    fails("swarm backup", "backup failed", "wrong password");
-    store(&manager, "secret", "keys", PASSWORD);
-    let filler = disk.fill();
-    fails("swarm backup", "backup failed", "no space left");
-    fs::remove_file(filler).unwrap();
+    #[test]
+    fn faults_of_the_repository_are_problems() {
+        require!(Root, Program("restic"));
+        let (manager, disk, inbox) = (
+            Node::swarm_with(hurried(Setup::default())),
+            SmallDisk::mount(),
+            Inbox::start(),
+        );
+        inbox.subscribe(&manager);
+        set_repository(&manager, disk.path());
+        // The first backup does not wait for its schedule.
+        let backups = || manager.json("/wsw/swarm/backups");
+        until_value("the first backup", backups, |it| {
+            !it["Backup"]["Last"].is_null()
+        });
+        let fails = |command: &str, kind, reason: &str| {
+            let failed: Run = manager.line(command);
+            assert!(failed.code == 1 && failed.err.contains(reason), "{failed}");
+            manager.problem("swarm", kind)
+        };
 
-    let repository = disk.path().join("_swarm");
-    let mut other = Command::new("restic");
-    other
-        .args(["--no-cache", "backup", "--stdin"])
-        .stdin(Stdio::piped())
-        .stdout(Stdio::null());
-    other
-        .env("RESTIC_REPOSITORY", &repository)
-        .env("RESTIC_PASSWORD", PASSWORD);
-    let locks = || fs::read_dir(repository.join("locks")).unwrap().count();
-    let (before, mut other) = (locks(), other.spawn().unwrap());
-    until_value("its lock", locks, |count| *count > before);
-    let locked = fails("swarm backup", "backup failed", "already locked");
-    inbox.follow(
-        &manager,
-        &locked,
-        || drop((other.kill(), other.wait())),
-        &[],
-    );
+        store(&manager, "secret", "keys", "wrong");
+        fails("swarm backup", "backup failed", "wrong password");
+        store(&manager, "secret", "keys", PASSWORD);
+        let filler = disk.fill();
+        fails("swarm backup", "backup failed", "no space left");
+        fs::remove_file(filler).unwrap();
 
-    manager.line("swarm backup --check").ok();
-    let (data, aside) = (repository.join("data"), repository.join("aside"));
-    fs::rename(&data, &aside).unwrap();
-    let unreadable = fails("swarm backup --check", "check failed", "the swarm's state");
-    inbox.follow(
-        &manager,
-        &unreadable,
-        || fs::rename(&aside, &data).unwrap(),
-        &[],
-    );
+        let repository = disk.path().join("_swarm");
+        let mut other = Command::new("restic");
+        other
+            .args(["--no-cache", "backup", "--stdin"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null());
+        other
+            .env("RESTIC_REPOSITORY", &repository)
+            .env("RESTIC_PASSWORD", PASSWORD);
+        let locks = || fs::read_dir(repository.join("locks")).unwrap().count();
+        let (before, mut other) = (locks(), other.spawn().unwrap());
+        until_value("its lock", locks, |count| *count > before);
+        let locked = fails("swarm backup", "backup failed", "already locked");
+        inbox.follow(
+            &manager,
+            &locked,
+            || drop((other.kill(), other.wait())),
+            &[],
+        );
+
+        manager.line("swarm backup --check").ok();
+        let (data, aside) = (repository.join("data"), repository.join("aside"));
+        fs::rename(&data, &aside).unwrap();
+        let unreadable = fails("swarm backup --check", "check failed", "the swarm's state");
+        inbox.follow(
+            &manager,
+            &unreadable,
+            || fs::rename(&aside, &data).unwrap(),
+            &[],
+        );
+    }
 }

@@ -148,78 +148,6 @@ fn missing_images_are_reported_as_in_docker() {
 }
 
 #[test]
-fn credentials_appear_in_no_output() {
-    require!(Registry::PROGRAM, Registry::LOGIN);
-    let (node, registry) = (Node::swarm(), Registry::with_login());
-    registry.artifact("private/sum", "1", &guest("sum"));
-    let image = format!("{}/private/sum:1", registry.host());
-    let message = node.wsw(&["pull", &image]).failed();
-    assert!(
-        message.contains("pull access denied for")
-            && message.contains("may require 'docker login'"),
-        "{message}"
-    );
-    log_in(&node, &registry.host(), "d2VuZHk6d3Jvbmc=");
-    assert!(
-        node.wsw(&["pull", &image])
-            .failed()
-            .contains("pull access denied")
-    );
-    let mut command = node.client(
-        Path::new(*WSW),
-        &[
-            "login",
-            "-u",
-            "wendy",
-            "-p",
-            "s3cret-pass",
-            &registry.host(),
-        ],
-    );
-    assert!(run(&mut command).ok().contains("Login Succeeded"));
-    node.line(&format!(
-        "service create -d --with-registry-auth --name once --restart-condition none \
-         {image} 1 41"
-    ))
-    .ok();
-    node.wait_task("once", "complete");
-    node.wsw(&["pull", "-q", &image]).ok();
-    // Stock docker clients read the same file.
-    for docker in harness::docker_clients() {
-        run(&mut node.client(&docker, &["pull", &image])).ok();
-    }
-    let shown = [
-        node.wsw(&["service", "inspect", "once"]).ok(),
-        node.api("GET", "/tasks", &[]).body,
-        node.log(),
-    ]
-    .concat();
-    for secret in ["s3cret-pass", "wendy", "d2VuZHk6", "czNjcmV0"] {
-        assert!(!shown.contains(secret), "{secret} is shown");
-    }
-    let on_disk = std::process::Command::new("grep")
-        .args(["-rlaE", "s3cret-pass|czNjcmV0"])
-        .arg(node.directory().join("d"))
-        .output()
-        .expect("grep runs");
-    assert_eq!(
-        String::from_utf8_lossy(&on_disk.stdout),
-        "",
-        "the credentials lie on the disk"
-    );
-    assert!(
-        node.wsw(&["logout", &registry.host()])
-            .ok()
-            .starts_with("Removing login credentials for")
-    );
-    assert!(
-        node.wsw(&["pull", &image])
-            .failed()
-            .contains("pull access denied")
-    );
-}
-
-#[test]
 fn selects_the_wasm_image_of_an_index() {
     require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
@@ -353,81 +281,161 @@ fn images_can_be_tagged_pushed_and_removed() {
     assert_eq!(images[0]["RepoTags"], json!([target]));
 }
 
-#[test]
-fn all_tags_can_be_pushed_and_pulled() {
-    require!(Registry::PROGRAM);
-    let (node, registry) = (Node::swarm(), Registry::start());
-    let repository = format!("{}/many/app", registry.host());
-    for (name, tags) in [("sum", &["1", "1.0", "latest"][..]), ("tick", &["2"])] {
-        let tar = harness::image_tar(node.directory(), name, &guest(name));
-        node.wsw(&["load", "-i", &tar.to_string_lossy()]).ok();
-        for tag in tags {
-            node.wsw(&["tag", name, &format!("{repository}:{tag}")])
-                .ok();
+mod long {
+    use super::*;
+
+    #[test]
+    fn all_tags_can_be_pushed_and_pulled() {
+        require!(Registry::PROGRAM);
+        let (node, registry) = (Node::swarm(), Registry::start());
+        let repository = format!("{}/many/app", registry.host());
+        for (name, tags) in [("sum", &["1", "1.0", "latest"][..]), ("tick", &["2"])] {
+            let tar = harness::image_tar(node.directory(), name, &guest(name));
+            node.wsw(&["load", "-i", &tar.to_string_lossy()]).ok();
+            for tag in tags {
+                node.wsw(&["tag", name, &format!("{repository}:{tag}")])
+                    .ok();
+            }
         }
+        let first = node.wsw(&["push", "-a", &repository]).ok();
+        let digests = |message: &str| {
+            message
+                .lines()
+                .filter(|line| line.contains(": digest: sha256:"))
+                .map(|line| line.split(':').next().unwrap_or_default().to_owned())
+                .collect::<Vec<_>>()
+        };
+        assert_eq!(digests(&first), ["1", "1.0", "2", "latest"], "{first}");
+        assert_eq!(
+            first.matches("The push refers to repository").count(),
+            1,
+            "{first}"
+        );
+        let docker = harness::docker_clients().remove(0);
+        // Everything exists now, so that the output is deterministic and the same for both clients.
+        let mut comparison = Comparison::new(&docker).once().exact();
+        let mut same = |words: &[&str]| comparison.words(&node, words).out;
+        same(&["push", "-a", &repository]);
+        same(&["push", "-q", "-a", &repository]);
+        same(&["push", "-q", &repository]);
+        same(&["push", &repository]);
+        same(&["push", &format!("{repository}:1.0")]);
+        same(&["push", "-a", &format!("{repository}:1.0")]);
+        same(&["push", &format!("{repository}:nosuch")]);
+        same(&["push", "-a", &format!("{repository}/nosuch")]);
+        node.wsw(&["image", "prune", "-a", "-f"]).ok();
+        assert_eq!(node.json("/images/json"), json!([]));
+        // Layers arrive in any order, so the lines are sorted.
+        let sorted = |message: &str| {
+            let mut lines: Vec<_> = message.lines().map(str::to_owned).collect();
+            lines.sort();
+            lines
+        };
+        let ours = node.wsw(&["pull", "-a", &repository]).ok();
+        node.wsw(&["image", "prune", "-a", "-f"]).ok();
+        let theirs = run(&mut node.client(&docker, &["pull", "-a", &repository])).ok();
+        assert_eq!(sorted(&ours), sorted(&theirs));
+        let tags = node.json("/images/json");
+        let mut tags: Vec<_> = tags
+            .as_array()
+            .into_iter()
+            .flatten()
+            .flat_map(|image| image["RepoTags"].as_array().cloned().unwrap_or_default())
+            .collect();
+        tags.sort_by_key(ToString::to_string);
+        assert_eq!(
+            tags,
+            ["1", "1.0", "2", "latest"].map(|tag| json!(format!("{repository}:{tag}")))
+        );
+        same(&["pull", "-a", &repository]);
+        same(&["pull", "-q", &repository]);
+        same(&["pull", "-a", "-q", &repository]);
+        same(&["pull", "-a", &format!("{repository}:1")]);
+        same(&[
+            "pull",
+            "--platform",
+            "wasi/wasm",
+            &format!("{repository}:1"),
+        ]);
+        same(&["pull", "--platform", "a/b/c/d", &format!("{repository}:1")]);
+        same(&["pull", &format!("{repository}/nosuch")]);
+        same(&["pull", "-a", &format!("{repository}/nosuch")]);
+        comparison.finish();
     }
-    let first = node.wsw(&["push", "-a", &repository]).ok();
-    let digests = |message: &str| {
-        message
-            .lines()
-            .filter(|line| line.contains(": digest: sha256:"))
-            .map(|line| line.split(':').next().unwrap_or_default().to_owned())
-            .collect::<Vec<_>>()
-    };
-    assert_eq!(digests(&first), ["1", "1.0", "2", "latest"], "{first}");
-    assert_eq!(
-        first.matches("The push refers to repository").count(),
-        1,
-        "{first}"
-    );
-    let docker = harness::docker_clients().remove(0);
-    // Everything exists now, so that the output is deterministic and the same for both clients.
-    let mut comparison = Comparison::new(&docker).once().exact();
-    let mut same = |words: &[&str]| comparison.words(&node, words).out;
-    same(&["push", "-a", &repository]);
-    same(&["push", "-q", "-a", &repository]);
-    same(&["push", "-q", &repository]);
-    same(&["push", &repository]);
-    same(&["push", &format!("{repository}:1.0")]);
-    same(&["push", "-a", &format!("{repository}:1.0")]);
-    same(&["push", &format!("{repository}:nosuch")]);
-    same(&["push", "-a", &format!("{repository}/nosuch")]);
-    node.wsw(&["image", "prune", "-a", "-f"]).ok();
-    assert_eq!(node.json("/images/json"), json!([]));
-    // Layers arrive in any order, so the lines are sorted.
-    let sorted = |message: &str| {
-        let mut lines: Vec<_> = message.lines().map(str::to_owned).collect();
-        lines.sort();
-        lines
-    };
-    let ours = node.wsw(&["pull", "-a", &repository]).ok();
-    node.wsw(&["image", "prune", "-a", "-f"]).ok();
-    let theirs = run(&mut node.client(&docker, &["pull", "-a", &repository])).ok();
-    assert_eq!(sorted(&ours), sorted(&theirs));
-    let tags = node.json("/images/json");
-    let mut tags: Vec<_> = tags
-        .as_array()
-        .into_iter()
-        .flatten()
-        .flat_map(|image| image["RepoTags"].as_array().cloned().unwrap_or_default())
-        .collect();
-    tags.sort_by_key(ToString::to_string);
-    assert_eq!(
-        tags,
-        ["1", "1.0", "2", "latest"].map(|tag| json!(format!("{repository}:{tag}")))
-    );
-    same(&["pull", "-a", &repository]);
-    same(&["pull", "-q", &repository]);
-    same(&["pull", "-a", "-q", &repository]);
-    same(&["pull", "-a", &format!("{repository}:1")]);
-    same(&[
-        "pull",
-        "--platform",
-        "wasi/wasm",
-        &format!("{repository}:1"),
-    ]);
-    same(&["pull", "--platform", "a/b/c/d", &format!("{repository}:1")]);
-    same(&["pull", &format!("{repository}/nosuch")]);
-    same(&["pull", "-a", &format!("{repository}/nosuch")]);
-    comparison.finish();
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn credentials_appear_in_no_output() {
+        require!(Registry::PROGRAM, Registry::LOGIN);
+        let (node, registry) = (Node::swarm(), Registry::with_login());
+        registry.artifact("private/sum", "1", &guest("sum"));
+        let image = format!("{}/private/sum:1", registry.host());
+        let message = node.wsw(&["pull", &image]).failed();
+        assert!(
+            message.contains("pull access denied for")
+                && message.contains("may require 'docker login'"),
+            "{message}"
+        );
+        log_in(&node, &registry.host(), "d2VuZHk6d3Jvbmc=");
+        assert!(
+            node.wsw(&["pull", &image])
+                .failed()
+                .contains("pull access denied")
+        );
+        let mut command = node.client(
+            Path::new(*WSW),
+            &[
+                "login",
+                "-u",
+                "wendy",
+                "-p",
+                "s3cret-pass",
+                &registry.host(),
+            ],
+        );
+        assert!(run(&mut command).ok().contains("Login Succeeded"));
+        node.line(&format!(
+            "service create -d --with-registry-auth --name once --restart-condition none \
+         {image} 1 41"
+        ))
+        .ok();
+        node.wait_task("once", "complete");
+        node.wsw(&["pull", "-q", &image]).ok();
+        // Stock docker clients read the same file.
+        for docker in harness::docker_clients() {
+            run(&mut node.client(&docker, &["pull", &image])).ok();
+        }
+        let shown = [
+            node.wsw(&["service", "inspect", "once"]).ok(),
+            node.api("GET", "/tasks", &[]).body,
+            node.log(),
+        ]
+        .concat();
+        for secret in ["s3cret-pass", "wendy", "d2VuZHk6", "czNjcmV0"] {
+            assert!(!shown.contains(secret), "{secret} is shown");
+        }
+        let on_disk = std::process::Command::new("grep")
+            .args(["-rlaE", "s3cret-pass|czNjcmV0"])
+            .arg(node.directory().join("d"))
+            .output()
+            .expect("grep runs");
+        assert_eq!(
+            String::from_utf8_lossy(&on_disk.stdout),
+            "",
+            "the credentials lie on the disk"
+        );
+        assert!(
+            node.wsw(&["logout", &registry.host()])
+                .ok()
+                .starts_with("Removing login credentials for")
+        );
+        assert!(
+            node.wsw(&["pull", &image])
+                .failed()
+                .contains("pull access denied")
+        );
+    }
 }

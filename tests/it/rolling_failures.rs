@@ -1,7 +1,7 @@
 //! Updates to an image that no node has: each failure action, and what the clients report.
 
 use crate::harness::{Comparison, Node, Run, WSW, guest_path, newest_docker, run};
-use crate::rolling::{create, running_of, update, wait_update};
+use crate::strict::rolling::{create, running_of, update, wait_update};
 use std::path::Path;
 
 /// Image that neither a node nor a registry has: its tasks are rejected.
@@ -121,41 +121,45 @@ fn steady(text: &str) -> String {
     lines.join("\n")
 }
 
-#[test]
-fn clients_report_the_outcome_equally() {
-    let (node, docker) = (Node::swarm(), newest_docker());
-    for service in ["theirs", "ours"] {
-        create(
-            &node,
-            service,
-            2,
-            &["--update-monitor", "2s", "--rollback-monitor", "2s"],
-        );
-    }
-    let (theirs, ours) = std::thread::scope(|scope| {
-        let theirs = scope.spawn(|| take_steps(&node, &docker, "theirs"));
-        let ours = take_steps(&node, Path::new(*WSW), "ours");
-        (theirs.join().expect("the client ends"), ours)
-    });
-    let mut comparison = Comparison::new(&docker).once();
-    for (at, (words, code)) in STEPS.iter().enumerate() {
-        let run = comparison.run(&words.join(" "), |program| {
-            let runs = if program == docker { &theirs } else { &ours };
-            runs[at].clone()
+mod long {
+    use super::*;
+
+    #[test]
+    fn clients_report_the_outcome_equally() {
+        let (node, docker) = (Node::swarm(), newest_docker());
+        for service in ["theirs", "ours"] {
+            create(
+                &node,
+                service,
+                2,
+                &["--update-monitor", "2s", "--rollback-monitor", "2s"],
+            );
+        }
+        let (theirs, ours) = std::thread::scope(|scope| {
+            let theirs = scope.spawn(|| take_steps(&node, &docker, "theirs"));
+            let ours = take_steps(&node, Path::new(*WSW), "ours");
+            (theirs.join().expect("the client ends"), ours)
         });
-        assert_eq!(run.code, *code, "{run}");
+        let mut comparison = Comparison::new(&docker).once();
+        for (at, (words, code)) in STEPS.iter().enumerate() {
+            let run = comparison.run(&words.join(" "), |program| {
+                let runs = if program == docker { &theirs } else { &ours };
+                runs[at].clone()
+            });
+            assert_eq!(run.code, *code, "{run}");
+        }
+        assert!(
+            ours[3]
+                .err
+                .contains("update paused due to failure or early termination of task TASK"),
+            "{}",
+            ours[3]
+        );
+        comparison.finish();
+        let mut comparison = Comparison::new(&docker);
+        for service in ["theirs", "ours"] {
+            comparison.words(&node, &["service", "inspect", "--pretty", service]);
+        }
+        comparison.finish();
     }
-    assert!(
-        ours[3]
-            .err
-            .contains("update paused due to failure or early termination of task TASK"),
-        "{}",
-        ours[3]
-    );
-    comparison.finish();
-    let mut comparison = Comparison::new(&docker);
-    for service in ["theirs", "ours"] {
-        comparison.words(&node, &["service", "inspect", "--pretty", service]);
-    }
-    comparison.finish();
 }

@@ -2,7 +2,9 @@
 //! completes without half of the nodes.
 
 use crate::harness::{Cluster, Managers, until};
-use crate::rolling::{create, most_in_progress, running_of, update, update_is, wait_update};
+use crate::strict::rolling::{
+    create, most_in_progress, running_of, update, update_is, wait_update,
+};
 use std::time::Duration;
 
 #[test]

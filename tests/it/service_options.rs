@@ -114,33 +114,6 @@ secrets: {key: {file: key}}",
     assert!(shell("stock", "cat /proc/mounts").contains("size=5120k"));
 }
 
-#[test]
-fn wasm_gets_secrets_as_variables_and_no_options_of_the_host() {
-    let node = Node::swarm();
-    node.create_secret("key", "sesame\n");
-    let (port, hello) = (free_tcp_port(), guest_path("hello_http"));
-    let label = "--container-label wsw.secret-env.WSW_TASK_NAME=key";
-    let missing = node
-        .line(&format!("service create -d {label} {hello}"))
-        .failed();
-    assert!(missing.contains("no secret \"key\""), "{missing}");
-    node.line(&format!(
-        "service create --name web -p {port}:80 --secret key {label} {hello}"
-    ))
-    .ok();
-    let address = SocketAddr::from(([127, 0, 0, 1], port));
-    assert!(
-        until("an answer", || get_from(address, "/"))
-            .body
-            .contains("sesame")
-    );
-    let created = node.line(&format!(
-        "service create -d --name open --container-label wsw.privileged=true {hello}"
-    ));
-    let reason = || created.err.clone() + &node.line("service ps --no-trunc open").out;
-    until_value("the refusal", reason, |it| it.contains("wsw.privileged"));
-}
-
 fn port_is_open_on_its_address_only(kind: Kind) {
     let net = Net::of(2);
     let cluster = Cluster::on(&net);
@@ -270,5 +243,36 @@ fn containers_get_gpus_by_label_and_by_reservation() {
             variables.contains(own) && !variables.contains(other),
             "{variables}"
         );
+    }
+}
+
+mod strict {
+    use super::*;
+
+    #[test]
+    fn wasm_gets_secrets_as_variables_and_no_options_of_the_host() {
+        let node = Node::swarm();
+        node.create_secret("key", "sesame\n");
+        let (port, hello) = (free_tcp_port(), guest_path("hello_http"));
+        let label = "--container-label wsw.secret-env.WSW_TASK_NAME=key";
+        let missing = node
+            .line(&format!("service create -d {label} {hello}"))
+            .failed();
+        assert!(missing.contains("no secret \"key\""), "{missing}");
+        node.line(&format!(
+            "service create --name web -p {port}:80 --secret key {label} {hello}"
+        ))
+        .ok();
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        assert!(
+            until("an answer", || get_from(address, "/"))
+                .body
+                .contains("sesame")
+        );
+        let created = node.line(&format!(
+            "service create -d --name open --container-label wsw.privileged=true {hello}"
+        ));
+        let reason = || created.err.clone() + &node.line("service ps --no-trunc open").out;
+        until_value("the refusal", reason, |it| it.contains("wsw.privileged"));
     }
 }

@@ -55,47 +55,51 @@ fn task_has_the_secrets_and_volumes_of_its_service(kind: Kind) {
     assert_eq!(node.running("db"), before);
 }
 
-#[test]
-fn task_reaches_services_and_gets_no_requests() {
-    require!(Root, tun());
-    let net = Net::of(2);
-    let cluster = Cluster::on(&net);
-    cluster.set_heartbeat("10s");
-    cluster.load_infinite();
-    let node = &cluster.manager;
-    let project = Project::new(&format!(
-        "services: {{web: {{{}, environment: {{A: a, B: b}}, ports: ['8080:80'], scale: 0, deploy: *fast}}, api: {{{0}, deploy: *fast}}}}",
-        Kind::Container.server("page")
-    ));
-    project.write("page", "page\n");
-    project.deploy(node).ok();
-    let script = "cat; echo $A $B $PWD; until busybox wget -qO- http://api/file/page; do usleep 100000; done 2>/dev/null; busybox nslookup -type=a tasks.app_web. | busybox grep -c '^Name'; exit 42";
-    let words = [
-        "service", "run", "-i", "-e", "B=other", "-w", "/www", "app_web", "sh", "-c", script,
-    ];
-    let (out, code) = run_with_input(&mut node.client(Path::new(*WSW), &words), b"input\n");
-    assert_eq!(
-        (&*String::from_utf8_lossy(&out), code),
-        ("input\na other /www\npage\n0\n", 42)
-    );
-    let missing = node.line("service run app_web no-such-program");
-    assert!(missing.failed().contains("no-such-program"));
-    wait_only(node, "app_api\napp_web\n");
+mod long {
+    use super::*;
 
-    // Ctrl-C of a terminal goes to all processes of the client, also to its ssh.
-    let script = "trap 'echo caught' INT; echo ready; while :; do usleep 50000; done";
-    let mut client = ssh::client(node, &["service", "run", "app_web", "sh", "-c", script]);
-    let mut client = client
-        .process_group(0)
-        .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
-    assert_eq!(lines.next().unwrap().unwrap(), "ready");
-    kill_process_group(Pid::from_child(&client), Signal::INT).unwrap();
-    assert_eq!(lines.next().unwrap().unwrap(), "caught");
-    client.kill().unwrap();
-    client.wait().unwrap();
-    node.line("stack rm --detach=false app").ok();
-    wait_only(node, "");
+    #[test]
+    fn task_reaches_services_and_gets_no_requests() {
+        require!(Root, tun());
+        let net = Net::of(2);
+        let cluster = Cluster::on(&net);
+        cluster.set_heartbeat("10s");
+        cluster.load_infinite();
+        let node = &cluster.manager;
+        let project = Project::new(&format!(
+            "services: {{web: {{{}, environment: {{A: a, B: b}}, ports: ['8080:80'], scale: 0, deploy: *fast}}, api: {{{0}, deploy: *fast}}}}",
+            Kind::Container.server("page")
+        ));
+        project.write("page", "page\n");
+        project.deploy(node).ok();
+        let script = "cat; echo $A $B $PWD; until busybox wget -qO- http://api/file/page; do usleep 100000; done 2>/dev/null; busybox nslookup -type=a tasks.app_web. | busybox grep -c '^Name'; exit 42";
+        let words = [
+            "service", "run", "-i", "-e", "B=other", "-w", "/www", "app_web", "sh", "-c", script,
+        ];
+        let (out, code) = run_with_input(&mut node.client(Path::new(*WSW), &words), b"input\n");
+        assert_eq!(
+            (&*String::from_utf8_lossy(&out), code),
+            ("input\na other /www\npage\n0\n", 42)
+        );
+        let missing = node.line("service run app_web no-such-program");
+        assert!(missing.failed().contains("no-such-program"));
+        wait_only(node, "app_api\napp_web\n");
+
+        // Ctrl-C of a terminal goes to all processes of the client, also to its ssh.
+        let script = "trap 'echo caught' INT; echo ready; while :; do usleep 50000; done";
+        let mut client = ssh::client(node, &["service", "run", "app_web", "sh", "-c", script]);
+        let mut client = client
+            .process_group(0)
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let mut lines = BufReader::new(client.stdout.take().unwrap()).lines();
+        assert_eq!(lines.next().unwrap().unwrap(), "ready");
+        kill_process_group(Pid::from_child(&client), Signal::INT).unwrap();
+        assert_eq!(lines.next().unwrap().unwrap(), "caught");
+        client.kill().unwrap();
+        client.wait().unwrap();
+        node.line("stack rm --detach=false app").ok();
+        wait_only(node, "");
+    }
 }

@@ -213,50 +213,6 @@ fn clients_show_progress_and_completion() {
     }
 }
 
-/// A label gives a service its own shim. When a shim dies, only the tasks in it are affected.
-#[test]
-fn a_label_selects_a_separate_shim() {
-    let node = Node::swarm();
-    for (name, group) in [
-        ("first", "shared"),
-        ("second", "shared"),
-        ("alone", "own"),
-        ("apart", "service"),
-    ] {
-        let label = format!("wsw.wasm.group={group}");
-        node.wsw(&[
-            "service",
-            "create",
-            "--name",
-            name,
-            "--replicas",
-            "2",
-            "--container-label",
-            &label,
-            &guest_path("tick"),
-        ])
-        .ok();
-    }
-    let shims = |name: &str| {
-        let mut pids: Vec<i64> = node.running(name).into_values().collect();
-        assert_eq!(pids.len(), 2, "{name}");
-        pids.dedup();
-        pids
-    };
-    let (first, second, alone, apart) = (
-        shims("first"),
-        shims("second"),
-        shims("alone"),
-        shims("apart"),
-    );
-    assert_eq!(first, second, "shared is shared");
-    assert_eq!((first.len(), alone.len(), apart.len()), (1, 2, 1));
-    assert!(
-        !alone.contains(&first[0]) && !apart.contains(&first[0]) && !alone.contains(&apart[0]),
-        "{first:?} {alone:?} {apart:?}"
-    );
-}
-
 /// Docker's daemon generates a name, and so does this one.
 #[test]
 fn services_get_a_generated_name() {
@@ -310,5 +266,53 @@ fn concurrent_writes_keep_names_unique() {
     });
     for number in 0..6 {
         assert_eq!(node.running(&format!("s{number}")).len(), 3, "s{number}");
+    }
+}
+
+mod strict {
+    use super::*;
+
+    /// A label gives a service its own shim. When a shim dies, only the tasks in it are affected.
+    #[test]
+    fn a_label_selects_a_separate_shim() {
+        let node = Node::swarm();
+        for (name, group) in [
+            ("first", "shared"),
+            ("second", "shared"),
+            ("alone", "own"),
+            ("apart", "service"),
+        ] {
+            let label = format!("wsw.wasm.group={group}");
+            node.wsw(&[
+                "service",
+                "create",
+                "--name",
+                name,
+                "--replicas",
+                "2",
+                "--container-label",
+                &label,
+                &guest_path("tick"),
+            ])
+            .ok();
+        }
+        let shims = |name: &str| {
+            let mut pids: Vec<i64> = node.running(name).into_values().collect();
+            assert_eq!(pids.len(), 2, "{name}");
+            pids.dedup();
+            pids
+        };
+        let (first, second, alone, apart) = (
+            shims("first"),
+            shims("second"),
+            shims("alone"),
+            shims("apart"),
+        );
+        assert_eq!(first, second, "shared is shared");
+        assert_eq!((first.len(), alone.len(), apart.len()), (1, 2, 1));
+        assert!(
+            !alone.contains(&first[0]) && !apart.contains(&first[0]) && !alone.contains(&apart[0]),
+            "{first:?} {alone:?} {apart:?}"
+        );
     }
 }

@@ -102,31 +102,36 @@ fn tls_verifies_the_server_by_the_roots_of_the_node() {
     lab.refuses("tls", &format!("other.test {port}"), "certificate");
 }
 
-#[test]
-fn postgres_and_redis_are_reached_in_the_tasks_network() {
-    require!(Root, tun(), programs());
-    let node = Node::swarm();
-    start_servers(&node);
-    let manifest = application(&node, &guest("spin_lab"), MANIFEST);
-    let (lab, _) = Lab::create(&node, &format!("{PASSWORD} {SERVERS}"), manifest);
-    let first: u32 = until("Redis", || lab.ask("redis", "visits"))
-        .parse()
-        .unwrap();
-    lab.answers("redis", "visits", &(first + 1).to_string());
-    let query = "select $1::int, 'a', null::text, 1.50::numeric, date '2026-02-03', array[1, null]";
-    assert_eq!(
-        until("PostgreSQL", || lab.ask("postgres", query)),
-        r#"Int32(7) Str("a") DbNull Decimal("1.50") Date((2026, 2, 3)) ArrayInt32([Some(1), None])"#
-    );
-    lab.refuses("postgres", "select $1::int from missing", "42P01");
-    lab.refuses(
-        "postgres",
-        "select repeat('x', 5000000 * $1::int)",
-        "the answer is larger than",
-    );
+mod long {
+    use super::*;
 
-    let elsewhere = "SPIN_VARIABLE_POSTGRES=postgres://web@127.0.0.1:1/postgres";
-    node.line(&format!("service update -q --env-add {elsewhere} shop"))
-        .ok();
-    lab.refuses("postgres", query, "permission denied");
+    #[test]
+    fn postgres_and_redis_are_reached_in_the_tasks_network() {
+        require!(Root, tun(), programs());
+        let node = Node::swarm();
+        start_servers(&node);
+        let manifest = application(&node, &guest("spin_lab"), MANIFEST);
+        let (lab, _) = Lab::create(&node, &format!("{PASSWORD} {SERVERS}"), manifest);
+        let first: u32 = until("Redis", || lab.ask("redis", "visits"))
+            .parse()
+            .unwrap();
+        lab.answers("redis", "visits", &(first + 1).to_string());
+        let query =
+            "select $1::int, 'a', null::text, 1.50::numeric, date '2026-02-03', array[1, null]";
+        assert_eq!(
+            until("PostgreSQL", || lab.ask("postgres", query)),
+            r#"Int32(7) Str("a") DbNull Decimal("1.50") Date((2026, 2, 3)) ArrayInt32([Some(1), None])"#
+        );
+        lab.refuses("postgres", "select $1::int from missing", "42P01");
+        lab.refuses(
+            "postgres",
+            "select repeat('x', 5000000 * $1::int)",
+            "the answer is larger than",
+        );
+
+        let elsewhere = "SPIN_VARIABLE_POSTGRES=postgres://web@127.0.0.1:1/postgres";
+        node.line(&format!("service update -q --env-add {elsewhere} shop"))
+            .ok();
+        lab.refuses("postgres", query, "permission denied");
+    }
 }

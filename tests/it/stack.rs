@@ -334,109 +334,113 @@ fn a_stack_can_be_updated_and_removed() {
     });
 }
 
-/// An error in one service, or an unsupported feature, changes nothing.
-#[test]
-fn an_invalid_file_deploys_nothing() {
-    let mut comparison = Comparison::new(&newest_docker()).once().ignoring_case();
-    let node = Node::swarm();
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("f.yml");
-    let file = path.to_string_lossy().into_owned();
-    for (text, named) in [
-        (
-            "services: {w: {image: a}, v: {command: b}}",
-            "invalid image reference for service v: no image specified",
-        ),
-        (
-            "services: {w: {image: 'A B'}}",
-            "invalid image reference for service w: invalid reference format",
-        ),
-        (
-            "services: {w: {image: a, mem_limit: 5m}}",
-            "compose file contains unsupported options:\n\nmem_limit: Set resource limits using deploy.resources\n",
-        ),
-        (
-            "services: {w: {image: a, networks: [x]}}\nnetworks: {x: {external: true}}",
-            "network \"x\" is declared as external, but could not be found",
-        ),
-        (
-            "services: {w: {image: a, deploy: {mode: x}}}",
-            "unknown mode: x",
-        ),
-        (
-            "services: {w: {image: a, networks: [nosuch]}}",
-            "undefined network \"nosuch\"",
-        ),
-        (
-            "services: {w: {image: a, volumes: ['nosuch:/a']}}",
-            "undefined volume \"nosuch\"",
-        ),
-        (
-            "services: {w: {image: a, secrets: [nosuch]}}",
-            "undefined secret \"nosuch\"",
-        ),
-        (
-            "services: {w: {image: a, deploy: {resources: {limits: {cpus: x}}}}}",
-            "failed to parse x as a rational number",
-        ),
-        (
-            "services: {w: {image: a, restart: sometimes}}",
-            "unknown restart policy: sometimes",
-        ),
-        (
-            "services: {w: {image: a, healthcheck: {disable: true, test: x}}}",
-            "test and disable can't be set at the same time",
-        ),
-        (
-            "services: {w: {image: a, volumes: [{type: tmpfs, source: x, target: /t}]}}",
-            "invalid tmpfs source, source must be empty",
-        ),
-        (
-            "services: {w: {image: a, volumes: [{type: odd, target: /t}]}}",
-            "volume type must be volume, bind, tmpfs, npipe, or cluster",
-        ),
-        (
-            "services: {w: {image: a, deploy: {mode: global, replicas: 2}}}",
-            "replicas can only be used with replicated or replicated-job mode",
-        ),
-        (
-            "services: {w: {image: a, secrets: [s]}}\nsecrets: {s: {file: ./nosuch}}",
-            "nosuch: no such file or directory",
-        ),
-        (
-            "services: {w: {image: a, secrets: [s]}}\nsecrets: {s: {external: true}}",
-            "secret not found: s",
-        ),
-    ] {
-        std::fs::write(&path, text).unwrap();
-        let words = [
-            "stack",
-            "deploy",
-            "--detach=true",
-            "--resolve-image",
-            "never",
-            "-c",
-            &file,
-            "bad",
-        ];
-        let ours = comparison.run(text, |program| {
-            let mut run = run(&mut node.client(program, &words));
-            // docker creates networks before it checks the services.
-            run.out.clear();
-            run
-        });
-        assert_eq!(ours.code, 1, "{text}: {ours}");
-        assert!(ours.err.contains(named), "{named}: {ours}");
-        assert_eq!(node.json("/services"), json!([]), "{text}");
-        node.wsw(&["stack", "rm", "bad"]).ok();
+mod long {
+    use super::*;
+
+    /// An error in one service, or an unsupported feature, changes nothing.
+    #[test]
+    fn an_invalid_file_deploys_nothing() {
+        let mut comparison = Comparison::new(&newest_docker()).once().ignoring_case();
+        let node = Node::swarm();
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("f.yml");
+        let file = path.to_string_lossy().into_owned();
+        for (text, named) in [
+            (
+                "services: {w: {image: a}, v: {command: b}}",
+                "invalid image reference for service v: no image specified",
+            ),
+            (
+                "services: {w: {image: 'A B'}}",
+                "invalid image reference for service w: invalid reference format",
+            ),
+            (
+                "services: {w: {image: a, mem_limit: 5m}}",
+                "compose file contains unsupported options:\n\nmem_limit: Set resource limits using deploy.resources\n",
+            ),
+            (
+                "services: {w: {image: a, networks: [x]}}\nnetworks: {x: {external: true}}",
+                "network \"x\" is declared as external, but could not be found",
+            ),
+            (
+                "services: {w: {image: a, deploy: {mode: x}}}",
+                "unknown mode: x",
+            ),
+            (
+                "services: {w: {image: a, networks: [nosuch]}}",
+                "undefined network \"nosuch\"",
+            ),
+            (
+                "services: {w: {image: a, volumes: ['nosuch:/a']}}",
+                "undefined volume \"nosuch\"",
+            ),
+            (
+                "services: {w: {image: a, secrets: [nosuch]}}",
+                "undefined secret \"nosuch\"",
+            ),
+            (
+                "services: {w: {image: a, deploy: {resources: {limits: {cpus: x}}}}}",
+                "failed to parse x as a rational number",
+            ),
+            (
+                "services: {w: {image: a, restart: sometimes}}",
+                "unknown restart policy: sometimes",
+            ),
+            (
+                "services: {w: {image: a, healthcheck: {disable: true, test: x}}}",
+                "test and disable can't be set at the same time",
+            ),
+            (
+                "services: {w: {image: a, volumes: [{type: tmpfs, source: x, target: /t}]}}",
+                "invalid tmpfs source, source must be empty",
+            ),
+            (
+                "services: {w: {image: a, volumes: [{type: odd, target: /t}]}}",
+                "volume type must be volume, bind, tmpfs, npipe, or cluster",
+            ),
+            (
+                "services: {w: {image: a, deploy: {mode: global, replicas: 2}}}",
+                "replicas can only be used with replicated or replicated-job mode",
+            ),
+            (
+                "services: {w: {image: a, secrets: [s]}}\nsecrets: {s: {file: ./nosuch}}",
+                "nosuch: no such file or directory",
+            ),
+            (
+                "services: {w: {image: a, secrets: [s]}}\nsecrets: {s: {external: true}}",
+                "secret not found: s",
+            ),
+        ] {
+            std::fs::write(&path, text).unwrap();
+            let words = [
+                "stack",
+                "deploy",
+                "--detach=true",
+                "--resolve-image",
+                "never",
+                "-c",
+                &file,
+                "bad",
+            ];
+            let ours = comparison.run(text, |program| {
+                let mut run = run(&mut node.client(program, &words));
+                // docker creates networks before it checks the services.
+                run.out.clear();
+                run
+            });
+            assert_eq!(ours.code, 1, "{text}: {ours}");
+            assert!(ours.err.contains(named), "{named}: {ours}");
+            assert_eq!(node.json("/services"), json!([]), "{text}");
+            node.wsw(&["stack", "rm", "bad"]).ok();
+        }
+        comparison.finish();
+        let outside = Node::start();
+        std::fs::write(&path, "services: {w: {image: a}}").unwrap();
+        assert!(
+            outside
+                .wsw(&["stack", "deploy", "-c", &file, "x"])
+                .failed()
+                .contains("this node is not a swarm manager")
+        );
     }
-    comparison.finish();
-    let outside = Node::start();
-    std::fs::write(&path, "services: {w: {image: a}}").unwrap();
-    assert!(
-        outside
-            .wsw(&["stack", "deploy", "-c", &file, "x"])
-            .failed()
-            .contains("this node is not a swarm manager")
-    );
 }

@@ -85,45 +85,6 @@ fn in_directory(program: &Path, directory: &Path, words: &[&str]) -> Run {
         .env("EMPTY", ""))
 }
 
-#[test]
-fn config_prints_what_docker_prints() {
-    let directory = tempfile::tempdir().unwrap();
-    for (name, text) in [
-        ("one.env", "# a comment\nFOO=one\nBAR=b=c\nN\n"),
-        ("two.env", "FOO=two\nEMPTY=\n"),
-    ] {
-        std::fs::write(directory.path().join(name), text).unwrap();
-    }
-    let mut comparison = Comparison::new(&newest_docker());
-    let mut compare = |title: &str, words: &[&str]| {
-        comparison.run(title, |program| {
-            in_directory(program, directory.path(), words)
-        });
-    };
-    for text in FILES {
-        std::fs::write(directory.path().join("f.yml"), text).unwrap();
-        compare(text, &["stack", "config", "-c", "f.yml"]);
-        let raw = ["stack", "config", "--skip-interpolation", "-c", "f.yml"];
-        compare(text, &raw);
-    }
-    std::fs::write(directory.path().join("a.yml"), BASE).unwrap();
-    std::fs::write(directory.path().join("b.yml"), OVER).unwrap();
-    std::fs::write(
-        directory.path().join("old.yml"),
-        "version: '3.7'\nservices: {w: {image: a}}",
-    )
-    .unwrap();
-    for words in [
-        &["-c", "a.yml", "-c", "b.yml"][..],
-        &["-c", "b.yml,a.yml"],
-        &["-c", "a.yml", "-c", "old.yml"],
-        &["-c", "nosuch.yml"],
-    ] {
-        compare(&words.join(" "), &[&["stack", "config"], words].concat());
-    }
-    comparison.finish();
-}
-
 /// Syntax errors, which the parsers word differently: both report the line.
 #[test]
 fn syntax_errors_name_the_line() {
@@ -158,5 +119,48 @@ fn syntax_errors_name_the_line() {
         );
         assert_eq!(ours.code, 1, "{ours}");
         assert!(ours.clone().failed().contains(named), "{named}: {ours}");
+    }
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn config_prints_what_docker_prints() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("one.env", "# a comment\nFOO=one\nBAR=b=c\nN\n"),
+            ("two.env", "FOO=two\nEMPTY=\n"),
+        ] {
+            std::fs::write(directory.path().join(name), text).unwrap();
+        }
+        let mut comparison = Comparison::new(&newest_docker());
+        let mut compare = |title: &str, words: &[&str]| {
+            comparison.run(title, |program| {
+                in_directory(program, directory.path(), words)
+            });
+        };
+        for text in FILES {
+            std::fs::write(directory.path().join("f.yml"), text).unwrap();
+            compare(text, &["stack", "config", "-c", "f.yml"]);
+            let raw = ["stack", "config", "--skip-interpolation", "-c", "f.yml"];
+            compare(text, &raw);
+        }
+        std::fs::write(directory.path().join("a.yml"), BASE).unwrap();
+        std::fs::write(directory.path().join("b.yml"), OVER).unwrap();
+        std::fs::write(
+            directory.path().join("old.yml"),
+            "version: '3.7'\nservices: {w: {image: a}}",
+        )
+        .unwrap();
+        for words in [
+            &["-c", "a.yml", "-c", "b.yml"][..],
+            &["-c", "b.yml,a.yml"],
+            &["-c", "a.yml", "-c", "old.yml"],
+            &["-c", "nosuch.yml"],
+        ] {
+            compare(&words.join(" "), &[&["stack", "config"], words].concat());
+        }
+        comparison.finish();
     }
 }

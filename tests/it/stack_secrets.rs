@@ -4,8 +4,8 @@
 use crate::harness::{
     Node, WSW, free_tcp_port, guest, load_everywhere, newest_docker, run, until, wait_body,
 };
-use crate::rolling::wait_update;
-use crate::secrets::write;
+use crate::strict::rolling::wait_update;
+use crate::strict::secrets::write;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -153,37 +153,6 @@ fn changed_files_update_the_services() {
     });
 }
 
-/// Docker's client does not know this source.
-#[test]
-fn secrets_can_come_from_the_environment() {
-    let node = Node::swarm();
-    load_everywhere([&node], "lab", &guest("lab_http"));
-    let port = free_tcp_port();
-    let text = format!(
-        "services: {{web: {{image: 'lab:latest', ports: ['{port}:80'], secrets: [token]}}}}\nsecrets: {{token: {{environment: STACK_TOKEN}}}}\n"
-    );
-    let file = write(node.directory(), "stack.yml", &text);
-    let words = [
-        "stack",
-        "deploy",
-        "--resolve-image",
-        "never",
-        "-c",
-        &file,
-        "s",
-    ];
-    let mut command = node.client(Path::new(*WSW), &words);
-    let refused = run(command.env_remove("STACK_TOKEN")).failed();
-    assert!(refused.contains("STACK_TOKEN"), "{refused}");
-    assert_eq!(node.json("/services"), serde_json::json!([]));
-    run(command.env("STACK_TOKEN", "from the environment")).ok();
-    wait_body(
-        local(port),
-        "/file/run/secrets/token",
-        "from the environment",
-    );
-}
-
 /// The daemon also finds an object by the beginning of its ID.
 #[test]
 fn names_may_begin_like_an_id() {
@@ -202,4 +171,39 @@ fn names_may_begin_like_an_id() {
         "{message}"
     );
     assert_eq!(node.json("/secrets/other")["Spec"]["Name"], "other");
+}
+
+mod strict {
+    use super::*;
+
+    /// Docker's client does not know this source.
+    #[test]
+    fn secrets_can_come_from_the_environment() {
+        let node = Node::swarm();
+        load_everywhere([&node], "lab", &guest("lab_http"));
+        let port = free_tcp_port();
+        let text = format!(
+            "services: {{web: {{image: 'lab:latest', ports: ['{port}:80'], secrets: [token]}}}}\nsecrets: {{token: {{environment: STACK_TOKEN}}}}\n"
+        );
+        let file = write(node.directory(), "stack.yml", &text);
+        let words = [
+            "stack",
+            "deploy",
+            "--resolve-image",
+            "never",
+            "-c",
+            &file,
+            "s",
+        ];
+        let mut command = node.client(Path::new(*WSW), &words);
+        let refused = run(command.env_remove("STACK_TOKEN")).failed();
+        assert!(refused.contains("STACK_TOKEN"), "{refused}");
+        assert_eq!(node.json("/services"), serde_json::json!([]));
+        run(command.env("STACK_TOKEN", "from the environment")).ok();
+        wait_body(
+            local(port),
+            "/file/run/secrets/token",
+            "from the environment",
+        );
+    }
 }

@@ -63,25 +63,6 @@ fn runs_a_command_and_returns_its_code() {
 }
 
 #[test]
-fn stopped_containers_keep_their_files_and_log() {
-    require!(Root);
-    let node = node();
-    let script = "echo run >> /runs; busybox cat /runs";
-    let words = ["run", "--name", "box", INFINITE, "sh", "-c", script];
-    assert_eq!(docker(&node, &words).ok(), "run\n");
-    assert_eq!(docker(&node, &["start", "-a", "box"]).ok(), "run\nrun\n");
-    assert_eq!(docker(&node, &["logs", "box"]).ok(), "run\nrun\nrun\n");
-    let again = docker(&node, &words);
-    assert_eq!(again.code, 125, "{again}");
-    assert!(
-        again.err.contains("is already in use by container"),
-        "{again}"
-    );
-    docker(&node, &["rm", "box"]).ok();
-    wait_gone(&node);
-}
-
-#[test]
 fn restarts_a_failing_container_as_often_as_allowed() {
     require!(Root);
     let node = node();
@@ -98,64 +79,91 @@ fn restarts_a_failing_container_as_often_as_allowed() {
     });
 }
 
-#[test]
-fn containers_outlive_the_daemon_and_a_swarm() {
-    require!(Root);
-    let mut node = node();
-    let script = "echo ready; tail -f /dev/null";
-    let words = ["run", "-d", "--name", "web", INFINITE, "sh", "-c", script];
-    docker(&node, &words).ok();
-    docker(&node, &["run", "-d", "--name", "other", INFINITE]).ok();
-    let shims = node.directory().join("e/oci/g");
-    let count = std::fs::read_dir(shims).unwrap().count();
-    assert_eq!(count, 1, "both containers share a shim");
-    let format = "{{.State.Status}} {{.State.Pid}}";
-    let before = inspect(&node, "web", format);
-    assert!(before.starts_with("running "), "{before}");
-    node.kill();
-    node.restart();
-    assert_eq!(inspect(&node, "web", format), before);
-    node.wsw(&[
-        "swarm",
-        "init",
-        "--advertise-addr",
-        &node.addr().to_string(),
-    ])
-    .ok();
-    node.wsw(&["swarm", "leave", "--force"]).ok();
-    assert_eq!(inspect(&node, "web", format), before);
-    assert_eq!(docker(&node, &["logs", "web"]).ok(), "ready\n");
-    docker(&node, &["rm", "-f", "web", "other"]).ok();
-    wait_gone(&node);
+mod long {
+    use super::*;
+
+    #[test]
+    fn many_clients_leave_no_trace() {
+        require!(Root);
+        let node = node();
+        let socket = node.socket();
+        let ask = |method: &str, path: &str, body: &str| {
+            let answer = harness::over_unix(&socket, method, path, body.as_bytes());
+            let answer = answer.expect("the daemon answers");
+            assert!((200..300).contains(&answer.status), "{path}: {answer:?}");
+        };
+        let body = json!({"Image": INFINITE}).to_string();
+        std::thread::scope(|scope| {
+            for client in 0..CLIENTS {
+                let (ask, body) = (&ask, &body);
+                scope.spawn(move || {
+                    for number in 0..sized(5, 25) {
+                        let name = format!("c{client}-{number}");
+                        ask("POST", &format!("/containers/create?name={name}"), body);
+                        ask("POST", &format!("/containers/{name}/start"), "");
+                        ask("DELETE", &format!("/containers/{name}?force=1&v=1"), "");
+                    }
+                });
+            }
+        });
+        assert_eq!(docker(&node, &["ps", "-aq"]).ok(), "");
+        wait_gone(&node);
+        for directory in ["standalone", "containers", "logs"] {
+            assert_eq!(entries(&node.data_root().join(directory)), 0, "{directory}");
+        }
+    }
 }
 
-#[test]
-fn many_clients_leave_no_trace() {
-    require!(Root);
-    let node = node();
-    let socket = node.socket();
-    let ask = |method: &str, path: &str, body: &str| {
-        let answer = harness::over_unix(&socket, method, path, body.as_bytes());
-        let answer = answer.expect("the daemon answers");
-        assert!((200..300).contains(&answer.status), "{path}: {answer:?}");
-    };
-    let body = json!({"Image": INFINITE}).to_string();
-    std::thread::scope(|scope| {
-        for client in 0..CLIENTS {
-            let (ask, body) = (&ask, &body);
-            scope.spawn(move || {
-                for number in 0..sized(5, 25) {
-                    let name = format!("c{client}-{number}");
-                    ask("POST", &format!("/containers/create?name={name}"), body);
-                    ask("POST", &format!("/containers/{name}/start"), "");
-                    ask("DELETE", &format!("/containers/{name}?force=1&v=1"), "");
-                }
-            });
-        }
-    });
-    assert_eq!(docker(&node, &["ps", "-aq"]).ok(), "");
-    wait_gone(&node);
-    for directory in ["standalone", "containers", "logs"] {
-        assert_eq!(entries(&node.data_root().join(directory)), 0, "{directory}");
+mod strict {
+    use super::*;
+
+    #[test]
+    fn stopped_containers_keep_their_files_and_log() {
+        require!(Root);
+        let node = node();
+        let script = "echo run >> /runs; busybox cat /runs";
+        let words = ["run", "--name", "box", INFINITE, "sh", "-c", script];
+        assert_eq!(docker(&node, &words).ok(), "run\n");
+        assert_eq!(docker(&node, &["start", "-a", "box"]).ok(), "run\nrun\n");
+        assert_eq!(docker(&node, &["logs", "box"]).ok(), "run\nrun\nrun\n");
+        let again = docker(&node, &words);
+        assert_eq!(again.code, 125, "{again}");
+        assert!(
+            again.err.contains("is already in use by container"),
+            "{again}"
+        );
+        docker(&node, &["rm", "box"]).ok();
+        wait_gone(&node);
+    }
+
+    #[test]
+    fn containers_outlive_the_daemon_and_a_swarm() {
+        require!(Root);
+        let mut node = node();
+        let script = "echo ready; tail -f /dev/null";
+        let words = ["run", "-d", "--name", "web", INFINITE, "sh", "-c", script];
+        docker(&node, &words).ok();
+        docker(&node, &["run", "-d", "--name", "other", INFINITE]).ok();
+        let shims = node.directory().join("e/oci/g");
+        let count = std::fs::read_dir(shims).unwrap().count();
+        assert_eq!(count, 1, "both containers share a shim");
+        let format = "{{.State.Status}} {{.State.Pid}}";
+        let before = inspect(&node, "web", format);
+        assert!(before.starts_with("running "), "{before}");
+        node.kill();
+        node.restart();
+        assert_eq!(inspect(&node, "web", format), before);
+        node.wsw(&[
+            "swarm",
+            "init",
+            "--advertise-addr",
+            &node.addr().to_string(),
+        ])
+        .ok();
+        node.wsw(&["swarm", "leave", "--force"]).ok();
+        assert_eq!(inspect(&node, "web", format), before);
+        assert_eq!(docker(&node, &["logs", "web"]).ok(), "ready\n");
+        docker(&node, &["rm", "-f", "web", "other"]).ok();
+        wait_gone(&node);
     }
 }

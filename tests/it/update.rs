@@ -83,61 +83,6 @@ fn spec(node: &Node, service: &str) -> Value {
 }
 
 #[test]
-fn service_update_equals_docker() {
-    let docker = harness::newest_docker();
-    let node = Node::swarm();
-    let directory = tempfile::tempdir().unwrap();
-    for (name, file) in [("tick", guest("tick")), ("other", guest("sum"))] {
-        let archive = harness::image_tar(directory.path(), name, &file);
-        node.wsw(&["load", "-i", &archive.to_string_lossy()]).ok();
-    }
-    node.wsw(&["network", "create", "-d", "overlay", "front"])
-        .ok();
-    for service in ["theirs", "ours"] {
-        node.line(&format!(
-            "service create -d --no-resolve-image --name {service} --replicas 0 \
-             tick:latest"
-        ))
-        .ok();
-    }
-    let words = |flags: &'static str, service: &'static str| {
-        let mut words = vec!["service", "update", "-d"];
-        // A rollback cannot be combined with other flags.
-        words.extend((!flags.contains("--rollback")).then_some("--no-resolve-image"));
-        words.extend(flags.split(' '));
-        words.push(service);
-        words
-    };
-    let mut comparison = Comparison::new(&docker).once();
-    // Each client updates a service of its own.
-    let update = |program: &Path, flags: &'static str| {
-        let service = if program == docker { "theirs" } else { "ours" };
-        let mut run = run(&mut node.client(program, &words(flags, service)));
-        run.out = run.out.replace("theirs", "ours");
-        run.err = run.err.replace("theirs", "ours");
-        run
-    };
-    for flags in CHANGES {
-        let ours = comparison.run(flags, |program| update(program, flags));
-        assert_eq!(ours.code, 0, "service update {flags}: {ours}");
-        let specs = ["theirs", "ours"].map(|service| spec(&node, service));
-        if specs[0] != specs[1] {
-            comparison.differ(flags, &specs[0], &specs[1]);
-        }
-    }
-    for flags in REFUSED {
-        let ours = comparison.run(flags, |program| update(program, flags));
-        assert_ne!(ours.code, 0, "service update {flags}: {ours}");
-    }
-    assert_eq!(
-        spec(&node, "theirs"),
-        spec(&node, "ours"),
-        "what was refused changed nothing"
-    );
-    comparison.finish();
-}
-
-#[test]
 fn node_and_swarm_update_equal_docker() {
     let docker = harness::newest_docker();
     let node = Node::swarm();
@@ -192,4 +137,63 @@ fn node_and_swarm_update_equal_docker() {
             .failed()
             .contains("key a doesn't exist in node's labels")
     );
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn service_update_equals_docker() {
+        let docker = harness::newest_docker();
+        let node = Node::swarm();
+        let directory = tempfile::tempdir().unwrap();
+        for (name, file) in [("tick", guest("tick")), ("other", guest("sum"))] {
+            let archive = harness::image_tar(directory.path(), name, &file);
+            node.wsw(&["load", "-i", &archive.to_string_lossy()]).ok();
+        }
+        node.wsw(&["network", "create", "-d", "overlay", "front"])
+            .ok();
+        for service in ["theirs", "ours"] {
+            node.line(&format!(
+                "service create -d --no-resolve-image --name {service} --replicas 0 \
+             tick:latest"
+            ))
+            .ok();
+        }
+        let words = |flags: &'static str, service: &'static str| {
+            let mut words = vec!["service", "update", "-d"];
+            // A rollback cannot be combined with other flags.
+            words.extend((!flags.contains("--rollback")).then_some("--no-resolve-image"));
+            words.extend(flags.split(' '));
+            words.push(service);
+            words
+        };
+        let mut comparison = Comparison::new(&docker).once();
+        // Each client updates a service of its own.
+        let update = |program: &Path, flags: &'static str| {
+            let service = if program == docker { "theirs" } else { "ours" };
+            let mut run = run(&mut node.client(program, &words(flags, service)));
+            run.out = run.out.replace("theirs", "ours");
+            run.err = run.err.replace("theirs", "ours");
+            run
+        };
+        for flags in CHANGES {
+            let ours = comparison.run(flags, |program| update(program, flags));
+            assert_eq!(ours.code, 0, "service update {flags}: {ours}");
+            let specs = ["theirs", "ours"].map(|service| spec(&node, service));
+            if specs[0] != specs[1] {
+                comparison.differ(flags, &specs[0], &specs[1]);
+            }
+        }
+        for flags in REFUSED {
+            let ours = comparison.run(flags, |program| update(program, flags));
+            assert_ne!(ours.code, 0, "service update {flags}: {ours}");
+        }
+        assert_eq!(
+            spec(&node, "theirs"),
+            spec(&node, "ours"),
+            "what was refused changed nothing"
+        );
+        comparison.finish();
+    }
 }

@@ -44,30 +44,6 @@ fn works_without_root() {
     walk(&mut node, &Client::wsw());
 }
 
-#[test]
-fn works_with_docker_clients() {
-    for program in harness::docker_clients() {
-        let mut node = Node::start();
-        for (name, file) in [("tick", "tick"), ("hello_http", "hello_http")] {
-            let tar = image_tar(node.directory(), name, &guest(file));
-            let loaded =
-                run(&mut node.client(&program, &["load", "-i", &tar.to_string_lossy()])).ok();
-            assert!(
-                loaded.contains(&format!("Loaded image: {name}:latest")),
-                "{loaded}"
-            );
-        }
-        walk(
-            &mut node,
-            &Client {
-                program,
-                tick: "tick".into(),
-                hello: "hello_http".into(),
-            },
-        );
-    }
-}
-
 fn walk(node: &mut Node, client: &Client) {
     let port = free_tcp_port();
     begin(node, client, port);
@@ -343,4 +319,32 @@ pub fn nothing_runs(node: &Node) {
             pids => Err(format!("{pids:?}, the daemon is {}", node.pid())),
         }
     });
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn works_with_docker_clients() {
+        for program in harness::docker_clients() {
+            let mut node = Node::start();
+            for (name, file) in [("tick", "tick"), ("hello_http", "hello_http")] {
+                let tar = image_tar(node.directory(), name, &guest(file));
+                let loaded =
+                    run(&mut node.client(&program, &["load", "-i", &tar.to_string_lossy()])).ok();
+                assert!(
+                    loaded.contains(&format!("Loaded image: {name}:latest")),
+                    "{loaded}"
+                );
+            }
+            walk(
+                &mut node,
+                &Client {
+                    program,
+                    tick: "tick".into(),
+                    hello: "hello_http".into(),
+                },
+            );
+        }
+    }
 }

@@ -365,7 +365,7 @@ mod tests {
         let is_left_out = |route: &&Route| {
             matches!(route.action, Action::Serve(_))
                 && !route.pattern.starts_with("/wsw/")
-                // These need a registry or a container: `tests/it/volume_plugins.rs` has Docker's texts.
+                // These need a registry or a container: `tests/it/strict/volume_plugins.rs` has Docker's texts.
                 && !route.pattern.starts_with("/plugins/")
                 && !compared.iter().any(|found| std::ptr::eq(*found, *route))
                 && !NOT_RECORDED.iter().any(|(path, _)| *path == route.pattern)

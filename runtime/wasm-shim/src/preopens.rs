@@ -2,7 +2,7 @@
 //!
 //! Owns: the descriptors of the mounts' root directories. Each instance gets a copy of the list, which
 //! only increments reference counters, so a request needs no system call. wasmtime-wasi (with
-//! cap-std) prevents escapes by `..`, links and renames; `tests/it/volumes.rs` of the workspace
+//! cap-std) prevents escapes by `..`, links and renames; `tests/it/strict/volumes.rs` of the workspace
 //! tests that.
 //! Never: mounts anything or resolves a guest's path.
 

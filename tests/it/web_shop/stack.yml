@@ -1,4 +1,4 @@
-# Web shop of real programs, for tests/it/overlay_stack.rs.
+# Web shop of real programs, for tests/it/long/overlay_stack.rs.
 #
 #   proxy (nginx) ─┬─ web (nginx), the service that is updated
 #                  ├─ orders (httpd) ── db (postgres)
