@@ -103,7 +103,7 @@ impl Shared {
         for container in containers {
             match found.remove(&container.id) {
                 Some(task) if task.state != AdoptedState::Created => {
-                    self.resume_run(&container, task);
+                    self.resume_run(&container, task).await;
                     continue;
                 }
                 // Prepared, but never started.
@@ -135,7 +135,7 @@ impl Shared {
         });
     }
 
-    fn resume_run(self: &Arc<Self>, container: &Arc<Container>, task: AdoptedTask) {
+    async fn resume_run(self: &Arc<Self>, container: &Arc<Container>, task: AdoptedTask) {
         container.change(&self.board, |state| {
             let record = Arc::make_mut(&mut state.record);
             let run = record.last_run.get_or_insert_default();
@@ -150,7 +150,7 @@ impl Shared {
             }
             state.activity = Activity::Running;
         });
-        driver::adopt(self, container, task.controller);
+        driver::adopt(self, container, task.controller).await;
         execs::adopt(&self.board, container.id);
     }
 

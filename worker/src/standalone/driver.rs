@@ -109,8 +109,13 @@ pub async fn start(shared: &Arc<Shared>, container: &Arc<Container>, cause: Caus
     started.await.map_err(closed)?
 }
 
-/// Drives a container that a previous daemon process started.
-pub fn adopt(shared: &Arc<Shared>, container: &Arc<Container>, controller: Arc<dyn Controller>) {
+/// Drives a container that a previous daemon process started. Its ports are open when this returns, because
+/// requests that have waited for the adoption list them.
+pub async fn adopt(
+    shared: &Arc<Shared>,
+    container: &Arc<Container>,
+    controller: Arc<dyn Controller>,
+) {
     let driver = Driver::new(shared, container);
     shared
         .board
@@ -118,13 +123,10 @@ pub fn adopt(shared: &Arc<Shared>, container: &Arc<Container>, controller: Arc<d
         .put(container.id, controller.clone());
     // Nobody waits for its first byte any more.
     drop(container.clients.open());
-    shared.spawn(async move {
-        let record = driver.container.record();
-        if let Err(error) = driver.shared.open_ports(&record).await {
-            tracing::warn!(container = %record.id, %error, "cannot publish the ports of a running container again");
-        }
-        driver.follow(controller).await;
-    });
+    if let Err(error) = shared.open_ports(&container.record()).await {
+        tracing::warn!(container = %container.id, %error, "cannot publish the ports of a running container again");
+    }
+    shared.spawn(async move { driver.follow(controller).await });
 }
 
 fn refused(failure: Failure) -> Error {

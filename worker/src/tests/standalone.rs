@@ -1,16 +1,20 @@
 //! Tests of standalone containers with a scripted executor: creation, runs, restarts, adoption.
 
+use super::leader::NoTasks;
 use super::script::{Guest, Script, ScriptHandle, exit};
 use super::scripted_container::{FIRST_OUTPUT, ScriptedContainer};
 use crate::standalone::store;
 use crate::{Containers, Standalones, StopRequest};
 use futures_util::FutureExt;
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::standalone::state::{ContainerState, WaitFor};
-use wsw_api::standalone::{HostOptions, ImageMount, ResourceUpdate, RestartPolicy, Settings};
+use wsw_api::standalone::{
+    HostOptions, ImageMount, PortBinding, ResourceUpdate, RestartPolicy, Settings,
+};
 use wsw_api::{Class, LocalTask, ServiceId, TaskId};
 use wsw_runtime::Error;
 
@@ -269,6 +273,30 @@ async fn requests_wait_for_the_adoption() {
     assert_eq!(state(&second, id), "running");
     exec_known.await;
     assert!(table.exec_status("e1").unwrap().running);
+}
+
+#[tokio::test]
+async fn ports_are_open_once_containers_are_adopted() {
+    let (root, script) = (tempfile::tempdir().unwrap(), Script::new());
+    let daemon = async || {
+        let executor = Arc::new(ScriptHandle(Arc::clone(&script)));
+        let opened = Standalones::open(root.path(), "n1".into(), executor).await;
+        let containers = opened.unwrap();
+        let loopback = Some(Ipv4Addr::LOCALHOST.into());
+        containers.publish(Arc::new(NoTasks), loopback, root.path().join("ports"));
+        containers.adopt().await;
+        containers
+    };
+    let first = daemon().await;
+    let settings = Settings {
+        ports: vec![PortBinding::default()],
+        ..Settings::default()
+    };
+    let id = create(&first, "web", settings).await;
+    first.start(id).await.unwrap();
+    first.close();
+    *script.adoptable.lock() = vec![id];
+    assert_eq!(daemon().await.ports(id).len(), 1);
 }
 
 #[tokio::test]
