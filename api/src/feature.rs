@@ -108,6 +108,8 @@ pub enum Feature {
     SwarmBackups,
     /// Services that join others, hooks, one-off tasks, and releases that replace services and networks.
     Compose,
+    /// Labels of containers with the sizes, durations and booleans of flags, such as `1.5g`.
+    Spellings,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -136,7 +138,8 @@ impl Feature {
             | Self::Swap
             | Self::Alerts
             | Self::SwarmBackups
-            | Self::Compose => 12,
+            | Self::Compose
+            | Self::Spellings => 12,
             Self::Test => 1_000,
         }
     }

@@ -53,6 +53,7 @@ impl ContainerSpec {
         let is_compose = self.joins().next().is_some() || self.clears_entrypoint();
         let all = of_labels
             .into_iter()
+            .chain(labels::has_new_spelling(&self.labels).then_some(Feature::Spellings))
             .chain(is_compose.then_some(Feature::Compose));
         all.max_by_key(|feature| feature.level())
     }

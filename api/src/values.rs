@@ -157,9 +157,10 @@ pub fn parse_bytes(text: &str) -> Result<i64, String> {
     scaled(text, 1024.0)
 }
 
-/// Parses a size in powers of 1,024.
+/// Parses a size in powers of 1,024. Released versions also accepted suffixes such as those of `64ib` and `1mbb`.
 pub fn size(text: &str) -> Option<u64> {
-    parse_bytes(text.trim()).ok()?.try_into().ok()
+    let text = text.trim().trim_end_matches(['i', 'I', 'b', 'B']);
+    parse_bytes(text).ok()?.try_into().ok()
 }
 
 /// Parses a size in powers of 1,000, as Docker does for logs.
@@ -444,6 +445,7 @@ mod tests {
                 (Some(binary), Some(decimal))
             );
         }
+        assert_eq!((size("64ib"), size("1mbb")), (Some(64), Some(1 << 20)));
         for bad in [
             "",
             "-1",

@@ -33,7 +33,7 @@ fn labels_page_is_current() {
             let value = label.kind.describe();
             let value = value.replace('*', "\\*").replace('[', "\\[");
             let (name, suffix, help) = (label.name, label.suffix, label.help);
-            let default = label_help::default(label);
+            let default = label.default;
             page += &format!("| `{name}{suffix}` | {help} | {value} | {default} | {key} |\n");
         }
     }

@@ -1,7 +1,7 @@
 //! The help about labels, from their table: `wsw help labels`, and what the manual's page shares with it.
 
 use crate::wrap::wrap;
-use wsw_api::labels::{ALL, Group, Label, Type};
+use wsw_api::labels::{ALL, Group, Label};
 
 /// Columns of the terminal's text, and those of a name.
 const WIDTH: usize = 110;
@@ -9,8 +9,8 @@ const NAME_WIDTH: usize = 28;
 
 pub(crate) const INTRODUCTION: &str = "\
 Labels hold the settings that Docker's API has no field for. Their values have the syntax of Docker's \
-flags: a duration is `90s`, `1m30s` or `1.5h`, a size is `256m` or `1.5g`, and a boolean is `true` or `1`, \
-`false` or `0`. An unknown label that begins with `wsw.` is refused on a container, and gives a warning \
+flags: a duration is `90s`, `1m30s` or `1.5h`, a size is `256m` or `1.5g`, and a boolean is `true` or `false`. \
+On a container it can also be `1` or `0`. An unknown label that begins with `wsw.` is refused on a container, and gives a warning \
 on a service.";
 
 /// Returns the title of a group, and where its labels are set.
@@ -48,13 +48,6 @@ pub(crate) fn groups() -> impl Iterator<Item = (Group, &'static [Label])> {
     chunks.filter_map(|labels| Some((labels.first()?.group, labels)))
 }
 
-pub(crate) const fn default(label: &Label) -> &'static str {
-    match label.kind {
-        Type::Boolean => "false",
-        _ => label.default,
-    }
-}
-
 /// Returns the help about one group, or about all.
 pub(crate) fn text(only: Option<Group>) -> String {
     let mut text = wrap(0, WIDTH, INTRODUCTION) + "\n";
@@ -63,7 +56,7 @@ pub(crate) fn text(only: Option<Group>) -> String {
         text += &format!("\n{}\n\n", wrap(0, WIDTH, &format!("{title}. {place}")));
         for label in labels {
             let name = [label.name, label.suffix].concat();
-            let default = match default(label) {
+            let default = match label.default {
                 "" => String::new(),
                 value => format!(" (default {value})"),
             };

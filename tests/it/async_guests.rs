@@ -56,8 +56,7 @@ fn wait_for_slot(port: u16) {
 #[test]
 fn unread_responses_end_at_their_deadline() {
     let node = Node::swarm();
-    let labels =
-        "--container-label wsw.wasm.max-instances=1 --container-label wsw.wasm.request-timeout=2s";
+    let labels = "--container-label wsw.wasm.max-instances=1 --container-label wsw.wasm.request-timeout=1s1000ms";
     let port = create(&node, labels);
     wait_for_slot(port);
     let mut client = Client::connect(port);

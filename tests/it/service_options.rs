@@ -110,8 +110,8 @@ secrets: {key: {file: key}}",
         || node.line("service ps --no-trunc stock").ok(),
         |it| it.to_lowercase().contains("gpu"),
     );
-    node.line("service update -d --container-label-rm wsw.gpus --container-label-add wsw.shm-size=5m stock").ok();
-    assert!(shell("stock", "cat /proc/mounts").contains("size=5120k"));
+    node.line("service update -d --container-label-rm wsw.gpus --container-label-add wsw.shm-size=4.5m stock").ok();
+    assert!(shell("stock", "cat /proc/mounts").contains("size=4608k"));
 }
 
 fn port_is_open_on_its_address_only(kind: Kind) {

@@ -69,7 +69,6 @@ pub enum Group {
 /// Values that a label can have.
 #[derive(Debug, Clone, Copy)]
 pub enum Type {
-    /// False by default.
     Boolean,
     /// With its lowest and highest value.
     Number(u64, u64),
@@ -175,6 +174,25 @@ pub fn feature(labels: &Labels, groups: &[Group]) -> Option<Feature> {
         .max_by_key(|feature| feature.level())
 }
 
+/// True if a value needs [`Feature::Spellings`]. Version 0.3.0 reads only `true`, `false`, and whole numbers
+/// with one of a few units.
+pub fn has_new_spelling(labels: &Labels) -> bool {
+    labels.iter().any(|(name, value)| {
+        let value = value.as_str();
+        let unit = value.trim_start_matches(|c: char| c.is_ascii_digit());
+        match find(name).map(|label| label.kind) {
+            Some(Type::Boolean) => !matches!(value, "true" | "false"),
+            Some(Type::Duration) => !matches!(unit, "ms" | "s" | "m" | "h"),
+            Some(kind) if matches!(kind, Type::Size) || (name == MEMORY_SWAP && value != "-1") => {
+                let unit = unit.to_ascii_lowercase();
+                let prefix = unit.strip_suffix("ib").or(unit.strip_suffix('b'));
+                !matches!(prefix.unwrap_or(&unit), "" | "k" | "m" | "g")
+            }
+            _ => false,
+        }
+    })
+}
+
 /// Checks the values of one group's labels against their types.
 pub fn check(labels: &Labels, of: Group) -> Result<()> {
     let mut own = labels.iter().filter(|(name, _)| group(name) == Some(of));
@@ -211,9 +229,12 @@ pub fn read<T>(
     parsed.transpose()
 }
 
-/// Reads a [`Type::Boolean`].
+/// Reads a boolean.
 pub fn is_on(labels: &Labels, name: &str) -> bool {
-    labels.get(name).and_then(|value| values::boolean(value)) == Some(true)
+    let valid = labels
+        .get(name)
+        .filter(|value| check_value(name, value).is_ok());
+    valid.and_then(|value| values::boolean(value)) == Some(true)
 }
 
 /// Reads a [`Type::Number`].
@@ -244,10 +265,37 @@ mod tests {
             (SHM_SIZE, "1.5g"),
             (REQUEST_TIMEOUT, "1m30s"),
             (PRIVILEGED, "1"),
-            (REBALANCE, "True"),
+            (LOOPBACK, "True"),
+            (MEMORY_SWAP, "1t"),
         ] {
             assert_eq!(check_value(name, value), Ok(()));
+            assert!(has_new_spelling(&only(name, value)), "{name}");
         }
+    }
+
+    #[test]
+    fn released_spellings_need_no_new_version() {
+        for (name, value) in [
+            (SHM_SIZE, "256MiB"),
+            (REQUEST_TIMEOUT, "90s"),
+            (PRIVILEGED, "false"),
+            (MEMORY_SWAP, "-1"),
+        ] {
+            assert!(!has_new_spelling(&only(name, value)), "{name}");
+        }
+    }
+
+    #[test]
+    fn stored_invalid_booleans_stay_off() {
+        for name in [STOPPED, COMPOSE, REBALANCE, CRON_OVERLAP] {
+            assert!(is_on(&only(name, "true"), name));
+            assert!(!is_on(&only(name, "1"), name));
+            assert!(check_value(name, "1").is_err());
+        }
+    }
+
+    fn only(name: &str, value: &str) -> Labels {
+        Labels::from([(name.into(), value.into())])
     }
 
     #[test]

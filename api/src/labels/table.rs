@@ -5,7 +5,7 @@
 
 use super::ComposeKey::{Copied, Translated};
 use super::Type::{Addresses, Boolean, Choice, Duration, Number, Size, Text};
-use super::{Group, Label};
+use super::{Group, Label, Type};
 use crate::feature::Feature::{self, Compose, ServiceOptions};
 use crate::spec::MAX_REPLICAS;
 
@@ -25,6 +25,9 @@ macro_rules! labels {
 }
 
 const OPTIONS: Option<Feature> = Some(ServiceOptions);
+/// A boolean of a service. Versions 0.1.0 and 0.2.0 stored any value there, and a stored `wsw.stopped=1` must
+/// not stop its service at an upgrade. So these do not have the other spellings of [`Boolean`].
+const TRUE_OR_FALSE: Type = Choice(&["true", "false"]);
 const NAMESPACE: &str = "host, private or service:NAME";
 const HOOKS: &str = r#"a JSON list such as [{"command": ["touch", "/ready"], "user": "root"}]"#;
 
@@ -43,12 +46,12 @@ labels! {
         /// Time zone of the schedule.
         CRON_ZONE = "wsw.cron.zone": Text("a zone such as Europe/Berlin"), default: "UTC";
         /// Starts a run although the previous one has not finished.
-        CRON_OVERLAP = "wsw.cron.overlap": Boolean;
+        CRON_OVERLAP = "wsw.cron.overlap": TRUE_OR_FALSE, default: "false";
         /// Services that have to be ready before the tasks of this one start.
         AFTER = "wsw.after": Text("names of services, such as \"db, migrate:completed\""),
             compose: Translated("depends_on");
         /// Moves tasks when nodes return or join.
-        REBALANCE = "wsw.rebalance": Boolean;
+        REBALANCE = "wsw.rebalance": TRUE_OR_FALSE, default: "false";
     }
     Route {
         /// Domain names that lead to the service, each with an optional path.
@@ -64,7 +67,7 @@ labels! {
         /// `cookie` keeps a client at one slot, also across updates.
         HTTP_STICKY = "wsw.http.sticky": Choice(&["cookie", "off"]), default: "off";
         /// Removes the route's path from requests, and passes it in `X-Forwarded-Prefix`.
-        HTTP_STRIP = "wsw.http.strip": Boolean;
+        HTTP_STRIP = "wsw.http.strip": TRUE_OR_FALSE, default: "false";
         /// Clients that may use the route. Others get status 403.
         HTTP_ALLOW = "wsw.http.allow": Addresses;
         /// Requires a login from an `htpasswd` file (bcrypt, `$apr1$` or `{SHA}`). Tasks get
@@ -73,7 +76,7 @@ labels! {
         /// Redirects to this URL, with the rest of the path and the query.
         HTTP_REDIRECT = "wsw.http.redirect": Text("a URL such as https://example.com");
         /// Sends text of 1 KiB or more with gzip.
-        HTTP_COMPRESS = "wsw.http.compress": Boolean;
+        HTTP_COMPRESS = "wsw.http.compress": TRUE_OR_FALSE, default: "false";
     }
     Service {
         /// Opens a published port on these addresses only. A network stands for each node's addresses in
@@ -86,10 +89,10 @@ labels! {
         PLACEMENT = "wsw.placement": Choice(&["binpack", "spread"]),
             default: "spread", feature: OPTIONS, compose: Translated("deploy.placement.x-strategy");
         /// The service keeps its settings, but has no tasks. `wsw service stop` sets it.
-        STOPPED = "wsw.stopped": Boolean, feature: OPTIONS;
+        STOPPED = "wsw.stopped": TRUE_OR_FALSE, default: "false", feature: OPTIONS;
         /// As under Compose, a task finds itself under the service's names, tasks are reached while none is
         /// healthy yet, and an exit with 0 does not fail an update. `wsw deploy` sets it.
-        COMPOSE = "wsw.compose": Boolean, feature: OPTIONS;
+        COMPOSE = "wsw.compose": TRUE_OR_FALSE, default: "false", feature: OPTIONS;
     }
     Outage {
         /// With `keep`, tasks stay on a node that is offline, and the node restarts them. A label of the
@@ -124,7 +127,7 @@ labels! {
     }
     Host {
         /// Gives the container all capabilities and devices, and so control of its node.
-        PRIVILEGED = "wsw.privileged": Boolean, feature: OPTIONS, compose: Copied("privileged");
+        PRIVILEGED = "wsw.privileged": Boolean, default: "false", feature: OPTIONS, compose: Copied("privileged");
         /// Devices of the node.
         DEVICES = "wsw.devices": Text("a list of PATH[:TARGET][:rwm] or of CDI names such as vendor.com/class=name"),
             feature: OPTIONS, compose: Translated("devices");
@@ -185,7 +188,7 @@ labels! {
         ALLOW_OUTBOUND = "wsw.wasm.allow-outbound": Text("a list of HOST[:PORT], *.DOMAIN[:PORT], CIDR[:PORT] or *"),
             default: "none";
         /// Lets a guest listen on loopback and connect to itself.
-        LOOPBACK = "wsw.wasm.loopback": Boolean;
+        LOOPBACK = "wsw.wasm.loopback": Boolean, default: "false";
         /// Requests that a replica serves at once.
         MAX_INSTANCES = "wsw.wasm.max-instances": Number(1, 10_000), default: "64";
         /// Requests that may wait. Further ones get status 503.
