@@ -28,9 +28,8 @@ client:          ## on macOS, builds and tries the client; elsewhere, type-check
 book:            ## the manual as a site with search, in target/book
 	@scripts/book
 
-bench:           ## the figures of docs/reference/performance.md, on this machine; then this version beside the last release
+bench:           ## measures this machine and writes docs/reference/performance.md; BEFORE=release compares with the last release instead
 	@scripts/bench
-	@scripts/bench-regressions
 
 fuzz:            ## corrupted input and simulated clusters with new seeds
 	@scripts/test-long fuzz simulation

@@ -1,38 +1,20 @@
+# The groups of `scripts/bench` that compare with Docker's engine from Debian's development suite.
+# All engines run at the same time, and the same stock clients measure them in turn. Each has network,
+# mount and PID namespaces of its own, so that its processes exit with the first of them.
+# Owns: the engines with their containers.
 # shellcheck shell=bash disable=SC2154
-# Figures of single-node use (`docker run`, Compose, builds), compared with Docker's engine from
-# Debian's development suite; `scripts/bench` sources this file. Needs root.
-# Both engines run at the same time, and the same stock clients measure them in turn. Each has
-# network, mount and process namespaces of its own, so that its processes end with the first of them.
-# With NO_DOCKER=1 wsw runs alone. Owns: both engines with their data.
 
-engines='' engines_exec='' # directories of both engines
-declare -A engine_pid=()   # of `unshare`
+declare -A engine_pid=() # of `unshare`
 # `scripts/setup` fetches this client if the installed one is older.
 stock_client=$cache/docker-newest/usr/bin/docker
 [ -x "$stock_client" ] || stock_client=docker
-# on ENGINE ARGUMENT…: runs the stock client with `wsw` or `docker`.
-on() { DOCKER_CONFIG=$engines/config DOCKER_HOST=unix://$engines/$1/s "$stock_client" "${@:2}"; }
+on() { DOCKER_CONFIG=$base/config DOCKER_HOST=unix://$base/$1/s "$stock_client" "${@:2}"; } # ENGINE ARGUMENT…
+first_process() { pgrep -P "${engine_pid[$1]}"; }                                           # ENGINE
 
-# Prints the first of the usual directories that can hold the layers of overlay file systems. On others,
-# Docker copies whole images (`vfs`), which would be an unfair comparison.
-overlay_directory() {
-  local base directory result
-  for base in "${TMPDIR:-/tmp}" /var/lib "$memory_directory"; do
-    directory=$(mktemp -d "$base/bXXXXX") || continue
-    mkdir "$directory/lower" "$directory/upper" "$directory/work" "$directory/all"
-    result=0
-    unshare --mount mount -t overlay -o "lowerdir=$directory/lower,upperdir=$directory/upper,workdir=$directory/work" overlay "$directory/all" 2>/dev/null || result=1
-    rm -rf "$directory"
-    [ "$result" = 1 ] || { echo "$base" && return 0; }
-  done
-  return 1
-}
-
-# start_engine NAME COMMAND…: starts a daemon that listens at $engines/NAME/s.
+# start_engine NAME COMMAND…: starts a daemon, and gives it the image `busybox`.
 start_engine() {
-  local name=$1 directory=$engines/$1
-  shift
-  mkdir "$directory/cgroup"
+  local directory=$base/$1
+  mkdir -p "$directory/cgroup"
   # Docker reads the state of its interfaces in /sys, which shows those of the network namespace where
   # it was mounted, and waits if they are missing. The shell reaps the shims.
   # shellcheck disable=SC2016
@@ -44,168 +26,154 @@ start_engine() {
     ip link set lo up
     "$@" &
     trap "kill $!" TERM
-    wait || wait' "$directory/cgroup" "$@" >"$directory/log" 2>&1 &
-  engine_pid[$name]=$!
-  until on "$name" version >/dev/null 2>&1; do
-    kill -0 "${engine_pid[$name]}" 2>/dev/null || { tail -n 3 "$directory/log" >&2 && return 1; }
-    sleep 0.05
-  done
+    wait || wait' "$directory/cgroup" "${@:2}" -H "unix://$directory/s" --data-root "$directory/d" --exec-root "$execs/$1" \
+    --pidfile "$directory/pid" >"$directory/log" 2>&1 &
+  engine_pid[$1]=$!
+  wait_limit=60 wait_until on "$1" version || die "$1 does not start: $(tail -n 3 "$directory/log")"
+  on "$1" import "$work/busybox.tar" busybox >/dev/null
+  [[ $(on "$1" run --rm busybox ip -o -4 address show eth0) == *inet* ]] || die "$1: a container has no address"
 }
 
-# Creates the image `busybox` on an engine and checks that containers have a network.
-prepare_engine() {
-  on "$1" import "$engines/busybox.tar" busybox >/dev/null || return 1
-  on "$1" run --rm busybox ip -o -4 address show eth0 | grep -q inet || { say "$1: a container has no address" && return 1; }
+start_wsw() { # ENGINE BUILD RUNTIME
+  start_engine "$1" "$work/$2/wsw" daemon
+  [[ $("$work/$2/wsw" -H "unix://$base/$1/s" info) == *" with $3"* ]] || die "$1 does not run containers with $3"
+  note_version "$3" "$3" --version
 }
 
 start_engines() { # [FLAG OF DOCKERD…]
-  local base tree
-  [ -n "${NO_DOCKER:-}" ] || fetch_dockerd || return 1
-  base=$(overlay_directory) || { say "no directory can hold an overlay file system" && return 1; }
-  engines=$(mktemp -d "$base/bXXXXX")
-  engines_exec=$(mktemp -d "$memory_directory/bXXXXX")
-  chmod 755 "$engines" "$engines_exec"
-  mkdir -p "$engines/wsw" "$engines/docker" "$engines/config/cli-plugins"
-  ln -s "$cache/docker-buildx/docker-buildx" "$cache/docker-compose/docker-compose" "$engines/config/cli-plugins/"
-
-  tree=$engines/busybox
-  mkdir -p "$tree/bin"
-  cp "$(command -v busybox)" "$tree/bin/busybox"
-  "$tree/bin/busybox" --list | grep -vx busybox | while read -r applet; do ln -s busybox "$tree/bin/$applet"; done
-  tar -C "$tree" -cf "$engines/busybox.tar" .
-
-  start_engine wsw "$(realpath "$wsw")" daemon -H "unix://$engines/wsw/s" --data-root "$engines/wsw/d" --exec-root "$engines_exec/wsw" --pidfile "$engines/wsw/pid" || return 1
-  prepare_engine wsw || return 1
-  [ -z "${NO_DOCKER:-}" ] || return 0
-  # Docker's rules of the firewall are for traffic from and to other machines.
+  local build plugins=("$cache/docker-buildx/docker-buildx" "$cache/docker-compose/docker-compose")
+  [ -x "${plugins[0]}" ] && [ -x "${plugins[1]}" ] || die "Docker's clients are missing: run scripts/setup"
+  mkdir -p "$base/config/cli-plugins"
+  ln -s "${plugins[@]}" "$base/config/cli-plugins/"
+  beside Docker
+  for build in "${builds[@]}"; do start_wsw "$build" "$build" crun; done
+  has_peers || return 0
+  fetch_dockerd
+  # Docker's firewall rules are for traffic from and to other machines.
   PATH=$engine_programs/usr/sbin:$PATH XTABLES_LIBDIR=$(echo "$engine_programs"/usr/lib/*/xtables) \
-    start_engine docker dockerd -H "unix://$engines/docker/s" --data-root "$engines/docker/d" --exec-root "$engines_exec/docker" --pidfile "$engines/docker/pid" \
-    --iptables=false --ip6tables=false --cgroup-parent "/${engines##*/}" "$@" || return 1
-  prepare_engine docker
+    start_engine Docker dockerd --iptables=false --ip6tables=false --cgroup-parent "/${execs##*/}" "$@"
+  note_version Docker on Docker version --format '{{.Server.Version}}'
+  note_version runc runc --version
 }
 
 stop_engines() {
-  local name pid containers
-  [ -n "$engines" ] || return 0
+  local name pid
   for name in "${!engine_pid[@]}"; do
     pid=${engine_pid[$name]}
     # Removes containers first, because their cgroups would outlive the namespaces.
-    containers=$(on "$name" ps -aq 2>/dev/null) || true
-    # shellcheck disable=SC2086
-    [ -z "$containers" ] || on "$name" rm -f $containers >/dev/null 2>&1 || true
-    pkill -TERM -P "$pid" || true
-    wait_until eval "! kill -0 $pid" || kill -9 "$pid" || true
-    wait "$pid" 2>/dev/null || true
+    on "$name" swarm leave --force
+    for container in $(on "$name" ps -aq); do on "$name" rm -f "$container"; done
+    kill "$(first_process "$name")"
+    wait_until eval "! kill -0 $pid" || kill -9 "$pid"
+    wait "$pid"
+    remove_leftovers "$base/$name/d"
+  done >/dev/null 2>&1
+  find /sys/fs/cgroup -depth -type d -path "*/${execs##*/}*" -delete 2>/dev/null
+}
+
+# Prints the proportional set size of an engine's processes in KiB. It leaves out the shell around the
+# engine, and the processes of containers, which have PID namespaces of their own.
+engine_memory() { # ENGINE
+  local first namespace pid
+  first=$(first_process "$1")
+  namespace=$(readlink "/proc/$first/ns/pid")
+  # Processes may exit meanwhile.
+  for pid in $(find /proc/[0-9]*/ns/pid -maxdepth 0 -lname "pid:?${namespace//[^0-9]/}?" 2>/dev/null | cut -d / -f 3 || true); do
+    [ "$pid" = "$first" ] || cat "/proc/$pid/smaps_rollup" 2>/dev/null || true
+  done | awk '/^Pss:/ { sum += $2 } END { print sum }'
+}
+
+# with_tasks ENGINE COUNT ARGUMENT…: runs the client, and waits until the manager counts so many running
+# tasks. The stock client would take a large part of a CPU for these checks.
+with_tasks() {
+  local deadline=$((SECONDS + 120)) interval=0.005
+  [ "$2" = 1 ] || interval=0.05
+  on "$1" "${@:3}"
+  until [[ $(curl -sf --unix-socket "$base/$1/s" 'http://localhost/v1.44/services?status=true') == *"\"RunningTasks\":$2,"* ]]; do
+    [ $SECONDS -lt $deadline ] || die "$1: not all of $2 tasks run after two minutes"
+    sleep "$interval"
   done
-  engine_pid=()
-  find /sys/fs/cgroup -depth -type d -path "*/${engines##*/}*" -exec rmdir {} + 2>/dev/null || true
-  rm -rf --one-file-system "$engines" "$engines_exec"
-  engines=
 }
+has_no_containers() { [ -z "$(on "$1" ps -aq)" ]; }
 
-# alternately ROUNDS COMMAND [ARGUMENT…]: runs `COMMAND ENGINE ARGUMENT…` for each engine and prints
-# `ENGINE VALUE` for each round. The engine that comes first changes with each round. One round
-# before them is not counted.
-alternately() {
-  local rounds=$1 command=$2 round order engine value
-  shift 2
-  for round in $(seq 0 "$rounds"); do
-    order='wsw docker'
-    [ $((round % 2)) = 0 ] || order='docker wsw'
-    [ -z "${NO_DOCKER:-}" ] || order=wsw
-    for engine in $order; do
-      value=$("$command" "$engine" "$@") || { say "$command $engine $* failed" && return 1; }
-      [ "$round" = 0 ] || echo "$engine $value"
-    done
-  done
-}
-# compare WHAT UNIT ROUNDS COMMAND [ARGUMENT…]: adds a row with the medians and their ratio.
-compare() {
-  local values
-  values=$(alternately "${@:3}") || return 0
-  compare_column "$1" "$2" "$values" 1
-}
-# compare_column WHAT UNIT VALUES COLUMN: the same for one of several values of each round.
-compare_column() {
-  local values=$3 column=$4
-  median_of() { awk -v e="$1" -v c="$column" '$1 == e { print $(c + 1) }' <<<"$values" | median; }
-  row "$1" "$(awk -v o="$(median_of wsw)" -v t="$(median_of docker)" -v u="$2" 'BEGIN {
-    printf "%s %s", o, u
-    if (t > 0) printf ", %.2f of Docker'\''s (%s %s)", o / t, t, u
-  }')"
-}
-
-run_time() {
-  local begin
-  begin=$(now)
-  on "$1" run --rm busybox true || return 1
-  since "$begin"
-}
-
-compose_time() {
-  local begin took
-  begin=$(now)
-  on "$1" compose -f "$engines/five.yaml" up -d >/dev/null 2>&1 || return 1 # returns when all are started
-  took=$(since "$begin")
-  [ "$(on "$1" compose -f "$engines/five.yaml" ps -q --status running | wc -l)" = 5 ] || return 1
-  on "$1" compose -f "$engines/five.yaml" down >/dev/null 2>&1 || return 1
-  echo "$took"
-}
-
-# build_time ENGINE FILE [FLAG…]
-build_time() {
-  local begin
-  begin=$(now)
-  on "$1" build -q -t built "${@:3}" - <"$engines/$2" >/dev/null || return 1
-  since "$begin"
-}
-
-# Part of the build times that no engine can change.
-client_time() {
-  local begin
-  begin=$(now)
-  on "$1" buildx version >/dev/null || return 1
-  since "$begin"
-}
-
-# Proportional memory of an engine's processes without those of containers, which have process
-# namespaces of their own.
-engine_memory() {
-  local first space
-  first=$(pgrep -P "${engine_pid[$1]}")
-  space=$(readlink "/proc/$first/ns/pid")
-  # shellcheck disable=SC2046
-  pss $(find /proc/[0-9]*/ns/pid -maxdepth 0 -lname "pid:*${space//[^0-9]/}*" 2>/dev/null | cut -d / -f 3)
-}
-# container_memory ENGINE [FLAG…]: KiB of the engine's memory for each of 20 running containers.
-container_memory() {
-  local count=20 before after containers
+# Prints the times for creating a service and for scaling it to 50, and the KiB for each new container.
+service_round() { # ENGINE
+  local created scaled before after
+  created=$(timed with_tasks "$1" 1 service create -d --no-resolve-image --name t --stop-signal KILL busybox tail -f /dev/null)
   before=$(engine_memory "$1")
-  containers=$(for _ in $(seq "$count"); do on "$1" run -d "${@:2}" busybox tail -f /dev/null || exit 1; done) || return 1
+  scaled=$(timed with_tasks "$1" 50 service scale -d t=50)
   after=$(engine_memory "$1")
-  # shellcheck disable=SC2086
-  on "$1" rm -f $containers >/dev/null || return 1
-  echo $(((after - before) / count))
+  on "$1" service rm t >/dev/null
+  await has_no_containers "$1"
+  echo "$created $scaled $(((after - before) / 49))"
 }
 
-measure_docker() {
-  local few=$(((runs + 2) / 3)) n
-  [ "$(id -u)" = 0 ] || { say "containers need root" && return 0; }
-  start_engines || { say "Docker's engine and wsw do not both run here" && stop_engines && return 0; }
-  say "$(on docker version --format 'Docker {{.Server.Version}}'), storage driver $(on docker info --format '{{.Driver}}')"
+init_swarms() { for side in "${sides[@]}"; do on "$side" swarm init --advertise-addr 127.0.0.1 >/dev/null; done; }
 
-  printf 'name: five\nnetworks: {inside: {}}\nservices:\n' >"$engines/five.yaml"
-  for n in 1 2 3 4 5; do echo "  s$n: {image: busybox, command: tail -f /dev/null, networks: [inside], stop_grace_period: 0s}"; done >>"$engines/five.yaml"
-  printf 'FROM busybox\nENTRYPOINT ["tail", "-f", "/dev/null"]\n' >"$engines/one-step"
-  { echo 'FROM busybox' && for n in $(seq 20); do echo 'RUN true'; done; } >"$engines/twenty-steps"
+measure_services() {
+  start_engines
+  if has_peers; then
+    # wsw takes runc where crun fails.
+    mkdir "$base/no-crun" && ln -s /bin/false "$base/no-crun/crun"
+    PATH=$base/no-crun:$PATH start_wsw wsw-runc wsw runc
+    sides+=(wsw-runc)
+  fi
+  init_swarms
+  alternately service_round
+  record '`service create`, until its task runs' ms 1
+  record 'scale from 1 to 50 containers, wsw on crun' ms 2
+  ! has_peers || record 'scale from 1 to 50 containers, wsw on runc' ms 2 wsw-runc
+  record "memory for a task's container, without its own processes" KiB 3
+}
 
-  compare "\`docker run --rm busybox true\`" s "$runs" run_time
-  compare "\`docker compose up -d\` of five services with a network, all running" s "$few" compose_time
-  compare "\`docker build\` of \`FROM\` and \`ENTRYPOINT\`, nothing cached" s "$runs" build_time one-step --no-cache
-  compare "the same, all cached" s "$runs" build_time one-step
-  compare "the client's own part of a build (\`docker buildx version\`)" s "$runs" client_time
-  compare "\`docker build\` with 20 steps \`RUN true\`, nothing cached" s "$few" build_time twenty-steps --no-cache
-  compare "memory of a running container beyond its own processes, of 20" KiB "$few" container_memory
-  compare "the same with a published port" KiB "$few" container_memory -p 127.0.0.1::80
-  stop_engines
+client_time() { timed on "$@"; } # ENGINE ARGUMENT…
+compose_time() {                 # ENGINE
+  local compose=(on "$1" compose --progress quiet -f "$base/five.yaml")
+  timed "${compose[@]}" up -d
+  [ "$("${compose[@]}" ps -q --status running | wc -l)" = 5 ] || die "$1: not all five services run"
+  "${compose[@]}" down
+}
+build_time() { client_time "$1" build -q -t built --no-cache - <"$base/Dockerfile"; } # ENGINE
+
+measure_containers() {
+  local side n
+  start_engines
+  printf 'name: five\nnetworks: {inside: {}}\nservices:\n' >"$base/five.yaml"
+  for n in {1..5}; do echo "  s$n: {image: busybox, command: tail -f /dev/null, networks: [inside], stop_grace_period: 0s}"; done >>"$base/five.yaml"
+  { echo 'FROM busybox' && for n in {1..20}; do echo 'RUN true'; done; } >"$base/Dockerfile"
+  for side in "${sides[@]}"; do on "$side" run -d --name entered busybox tail -f /dev/null >/dev/null; done
+  # Short commands vary most, and more rounds of them cost little.
+  rounds=$((3 * rounds)) compare '`docker run --rm busybox true`' ms client_time run --rm busybox true
+  rounds=$((3 * rounds)) compare '`docker exec true`' ms client_time exec entered true
+  compare '`docker compose up -d` of five services with a network' ms compose_time
+  compare '`docker build` of 20 steps `RUN true`, nothing cached' ms build_time
+}
+
+idle_memory() { sleep 0.2 && divide "$(engine_memory "$1")" 1024; } # ENGINE
+measure_idle() {
+  start_engines
+  init_swarms
+  sleep 35 # by then the daemon has released the memory for its start
+  compare 'memory of an idle manager, with its helper processes' MiB idle_memory
+}
+
+in_engine() { nsenter -t "$(first_process "$1")" -n -m -p "${@:2}"; }        # ENGINE COMMAND…
+from_client() { in_engine "$1" nsenter "--net=$base/$1/client" "${@:2}"; } # ENGINE COMMAND…
+port_throughput() { transfer 192.0.2.1 from_client "$1"; }                 # ENGINE
+
+# Each engine has a client in a network namespace of its own, behind a veth pair.
+measure_ports() {
+  local side
+  start_engines --iptables=true
+  for side in "${sides[@]}"; do
+    touch "$base/$side/client"
+    in_engine "$side" unshare "--net=$base/$side/client" true
+    in_engine "$side" ip link add lan type veth peer name eth0 netns "$base/$side/client"
+    in_engine "$side" sh -c 'ip address add 192.0.2.1/30 dev lan && ip link set lan up'
+    from_client "$side" sh -c 'ip address add 192.0.2.2/30 dev eth0 && ip link set eth0 up'
+    # The container runs this machine's iperf3.
+    on "$side" run -d -p 5201:5201 -v /usr:/usr:ro -v /lib:/lib:ro -v /lib64:/lib64:ro --tmpfs /tmp busybox iperf3 -s >/dev/null
+    await from_client "$side" iperf3 -c 192.0.2.1 -n 1M
+  done
+  compare 'TCP through a published port to a local container' Mbit/s port_throughput
 }

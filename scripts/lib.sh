@@ -214,6 +214,9 @@ wsw_binary() {
   realpath "${WSW:-$CARGO_TARGET_DIR/debug/wsw}"
 }
 
+# Prints the commits of the released versions, oldest first.
+released_commits() { grep -oP '^ *Self::V\w+ => "\K[0-9a-f]{7,}' "$root/tests/it/harness/release.rs"; }
+
 # Prints the path of a released version's compressed binary; fails if there is none.
 released_binary() { # COMMIT
   local file

@@ -1,4 +1,4 @@
-# Functions of the scripts that test on another system: test-package, test-installs, test-host, vm and bench.
+# Functions of the scripts that test on another system: test-package, test-installs, test-host and vm.
 # Source it after lib.sh. Owns: the cached Debian systems, the packages under test, the command line
 # of qemu.
 # shellcheck shell=bash disable=SC2154
