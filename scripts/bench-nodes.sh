@@ -19,7 +19,8 @@ start_node() { # NODE BUILD
   ip -n "$switch" link set "h$1" master br0 up
   inside "$1" sh -c "ip link set lo up && ip address add 10.78.0.$1/24 dev eth0 && ip link set eth0 up"
   mkdir "$base/$1"
-  nsenter --net="/run/netns/$switch-$1" -- "$work/$2/wsw" daemon -H "unix://$base/$1/s" --data-root "$base/$1/d" \
+  # Ctrl-C must not reach the daemon, which has to remove its tasks first.
+  setsid nsenter --net="/run/netns/$switch-$1" -- "$work/$2/wsw" daemon -H "unix://$base/$1/s" --data-root "$base/$1/d" \
     --exec-root "$execs/$1" --pidfile "$base/$1/pid" --listen-addr "10.78.0.$1:23770" >"$base/$1/log" 2>&1 &
   daemon_of[$1]=$!
   wait_limit=60 wait_until at "$1" info || die "$2 does not start: $(tail -n 3 "$base/$1/log")"
