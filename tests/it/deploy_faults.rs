@@ -311,3 +311,18 @@ mod strict {
         }
     }
 }
+
+#[test]
+fn secrets_that_only_routes_name_are_created() {
+    let node = ticking();
+    let project = Project::new(
+        "services: {web: {image: tick, deploy: {replicas: 0}, labels: {
+           wsw.http.route: a.localhost, wsw.http.auth: users,
+           wsw.http.admin.route: a.localhost/admin, wsw.http.admin.auth: admins}}}
+secrets: {users: {file: logins}, admins: {file: logins, name: staff}, unused: {file: logins}}",
+    );
+    project.write("logins", "me:{SHA}qUqP5cyxm6YcTAhz05Hph5gvu9M=\n");
+    project.deploy(&node).ok();
+    let secrets = node.line("secret ls --format {{.Name}}").ok();
+    assert_eq!(Vec::from_iter(secrets.lines()), ["app_users", "staff"]);
+}

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
-use wsw_api::labels::BACKUP_SECRET;
+use wsw_api::labels::{self, BACKUP_SECRET, HTTP_AUTH, HTTP_TLS};
 
 use super::{
     dotenv, entries, forms::Origin, items, short::default, take, texts, variables::Variables,
@@ -53,8 +53,8 @@ pub(super) fn project(model: &mut Value, origin: &Origin<'_>) -> Result<(), Stri
                 "services.{name}.depends_on: there is no service {other}, or its profile is not active"
             ));
         }
-        let backups = backup_secrets(model, own).map(|key| ("secrets", key));
-        let all = uses(own).into_iter().chain(backups);
+        let named = label_secrets(model, own).map(|key| ("secrets", key));
+        let all = uses(own).into_iter().chain(named);
         used.extend(all.map(|(section, key)| (section, key.to_owned(), name)));
     }
     let project = model["name"].as_str().unwrap_or_default().to_owned();
@@ -104,12 +104,22 @@ fn uses(service: &Value) -> Vec<(&'static str, &str)> {
     all
 }
 
-/// Returns the keys of the project's secrets that the backups of a service's volumes need.
-pub fn backup_secrets<'a>(model: &'a Value, service: &'a Value) -> impl Iterator<Item = &'a str> {
+/// Returns the name of the secret that a label refers to. It is the end of the label's value.
+pub fn secret_in<'a>(label: &str, value: &'a Value) -> Option<&'a str> {
+    match labels::find(label)?.name {
+        BACKUP_SECRET | HTTP_AUTH => value.as_str(),
+        HTTP_TLS => value.as_str()?.strip_prefix("secret:"),
+        _ => None,
+    }
+}
+
+/// Returns the keys of the project's secrets that the labels of a service and of its volumes name.
+pub fn label_secrets<'a>(model: &'a Value, service: &'a Value) -> impl Iterator<Item = &'a str> {
     let volumes =
         items(&service["volumes"]).filter_map(|it| model["volumes"].get(it["source"].as_str()?));
     let named = volumes.chain([service, &service["deploy"]]);
-    let named = named.filter_map(|it| it["labels"][BACKUP_SECRET].as_str());
+    let named = named.flat_map(|owner| entries(&owner["labels"]));
+    let named = named.filter_map(|(label, value)| secret_in(label, value));
     // By its key, or by its whole name.
     let project = model["name"].as_str().unwrap_or_default();
     named.filter_map(move |given| {

@@ -24,7 +24,7 @@ use std::{
 
 use serde_json::Value;
 
-pub use complete::backup_secrets;
+pub use complete::{label_secrets, secret_in};
 pub use short::IS_RELATIVE;
 use variables::Variables;
 

@@ -21,7 +21,7 @@ mod together;
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use wsw_api::{labels::BACKUP_SECRET, payload::PayloadKind};
+use wsw_api::payload::PayloadKind;
 use wsw_engine_types::release::ReleaseRequest;
 
 pub(super) use builds::{Build, Source};
@@ -31,7 +31,7 @@ pub(super) use paths::{Earlier, ProjectPath};
 use crate::compose::{
     convert::{self, Namespace},
     fields::is_zero,
-    project::{Project, backup_secrets, entries, take},
+    project::{Project, entries, label_secrets, secret_in, take},
 };
 
 /// A project as the daemon takes it.
@@ -233,7 +233,7 @@ impl Translation<'_> {
                     "networks" => self.network(&mut moved)?,
                     "volumes" => {
                         moved.keep(&["driver", "driver_opts"]);
-                        self.name_backup_secret(moved.to.get_mut("labels"));
+                        self.name_secrets(moved.to.get_mut("labels"));
                     }
                     _ => self.payload(&mut moved)?,
                 }
@@ -243,15 +243,18 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// Replaces the key of a secret in the label of backups by the secret's name, if it has one of its own.
-    fn name_backup_secret(&self, labels: Option<&mut Value>) {
-        let Some(label) = labels.and_then(|it| it.get_mut(BACKUP_SECRET)) else {
-            return;
-        };
-        let key = label.as_str().unwrap_or_default();
-        let name = &self.project.model["secrets"][key]["name"];
-        if name.is_string() && *name != Namespace(&self.project.name).scope(key) {
-            *label = name.clone();
+    /// Replaces the keys of secrets in labels by the secrets' names, if they have names of their own.
+    fn name_secrets(&self, labels: Option<&mut Value>) {
+        for (label, value) in labels.and_then(Value::as_object_mut).into_iter().flatten() {
+            let Some(key) = secret_in(label, value) else {
+                continue;
+            };
+            let usual = Namespace(&self.project.name).scope(key);
+            let own = self.project.model["secrets"][key]["name"].as_str();
+            let prefix = value.as_str().and_then(|text| text.strip_suffix(key));
+            if let Some((prefix, name)) = prefix.zip(own.filter(|name| *name != usual)) {
+                *value = format!("{prefix}{name}").into();
+            }
         }
     }
 
@@ -297,7 +300,7 @@ impl Translation<'_> {
                 .collect();
             for (key, _) in entries(&self.config["services"]).filter(|_| section == "secrets") {
                 let model = &self.project.model;
-                used.extend(backup_secrets(model, &model["services"][key]).map(str::to_owned));
+                used.extend(label_secrets(model, &model["services"][key]).map(str::to_owned));
             }
             if let Some(all) = self.config[section].as_object_mut() {
                 all.retain(|key, _| used.contains(key));
