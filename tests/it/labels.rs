@@ -107,3 +107,35 @@ fn a_missing_runtime_is_reported() {
             .ok_or_else(|| format!("{tasks:?}"))
     });
 }
+
+#[test]
+fn mistakes_on_other_objects_give_warnings() {
+    let node = Node::swarm();
+    let id = node.line("node ls -q").ok();
+    let update = format!("node update {} --label-add", id.trim());
+    let (volume, network) = (
+        "volume create --label",
+        "network create n -d overlay --label",
+    );
+    for (command, label, warning) in [
+        (
+            volume,
+            "wsw.volume.backup=@daily",
+            "has no effect on a volume",
+        ),
+        (volume, "wsw.volume.scope=nod", "use cluster or node"),
+        (volume, "wsw.volume.scope=node", ""),
+        (network, "wsw.network.prefix-length=/22", "use a number"),
+        (&update, "wsw.gatway=false", "has no effect on a node"),
+        (&update, "wsw.gateway=ture", "use true or false"),
+        (&update, "wsw.gateway=off", ""),
+    ] {
+        let done = node.line(&format!("{command} {label}"));
+        assert_eq!(
+            (done.code, done.err.is_empty()),
+            (0, warning.is_empty()),
+            "{done}"
+        );
+        assert!(done.err.contains(warning), "{done}");
+    }
+}

@@ -1,5 +1,6 @@
 //! `network create`.
 
+use wsw_api::labels::NETWORK_PREFIX;
 use wsw_engine_types::{
     Decode,
     network::{ConfigFrom, Ipam, NetworkCreate, NetworkCreated, Pool},
@@ -9,11 +10,13 @@ use crate::{
     Session,
     args::{Matches, values::pairs},
     errors::Error,
+    label_help::warn_of_mistakes,
     output,
     request::part,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
+    warn_of_mistakes(matches.list("label"), "network", &[NETWORK_PREFIX]);
     let request = part(&request(&matches)?);
     let answer = session
         .client

@@ -2,19 +2,27 @@
 //! back with the version that was read.
 
 use serde_json::{Value, json};
+use wsw_api::labels::{ALERT, GATEWAY};
 use wsw_engine_types::node::Node;
 
+use super::install::SSH_LABEL;
 use crate::{
     Session,
     args::{Matches, values::pairs},
     client::escape,
     errors::Error,
     json::{Editable, until_current},
+    label_help::warn_of_mistakes,
     output,
 };
 
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let name = &matches.args[0];
+    warn_of_mistakes(
+        matches.list("label-add"),
+        "node",
+        &[ALERT, GATEWAY, SSH_LABEL],
+    );
     rewrite(&session, name, |node| {
         change(&mut node.spec, &matches).map(|()| true)
     })
