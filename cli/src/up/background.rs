@@ -305,7 +305,7 @@ fn farewell(info: &Info, all: bool) -> String {
                 ("tasks", "go", "them")
             };
             format!(
-                "wsw is down. {count} {tasks} {go} on without the daemon; wsw up takes {them} over, wsw up and wsw down --all end {them}.\n"
+                "wsw is down. {count} {tasks} {go} on without the daemon; wsw up takes {them} over. To stop {them}, run wsw up and then wsw down --all.\n"
             )
         }
         _ => "wsw is down.\n".into(),
