@@ -1,9 +1,10 @@
 //! The help about labels, from their table: `wsw help labels`, what the manual's page shares with it, and
 //! warnings about labels in the wrong place.
 
-use crate::{args::values::pairs, output, wrap::wrap};
+use crate::{output, wrap::wrap};
 use wsw_api::gateway::is_wanted;
 use wsw_api::labels::{self, ALL, GATEWAY, Group, Label, Labels, NETWORK_PREFIX, PREFIX};
+use wsw_api::values::pairs;
 
 /// Columns of the terminal's text, and those of a name.
 const WIDTH: usize = 110;
