@@ -107,6 +107,23 @@ pub enum Seccomp {
 }
 
 pub const ALL: &str = "ALL";
+/// Docker's default capabilities.
+pub const DEFAULT_CAPABILITIES: [&str; 14] = [
+    "CAP_CHOWN",
+    "CAP_DAC_OVERRIDE",
+    "CAP_FSETID",
+    "CAP_FOWNER",
+    "CAP_MKNOD",
+    "CAP_NET_RAW",
+    "CAP_SETGID",
+    "CAP_SETUID",
+    "CAP_SETFCAP",
+    "CAP_SETPCAP",
+    "CAP_NET_BIND_SERVICE",
+    "CAP_SYS_CHROOT",
+    "CAP_KILL",
+    "CAP_AUDIT_WRITE",
+];
 /// Placeholder for the node's own address in [`Confinement::hosts`].
 pub const HOST_GATEWAY: &str = "host-gateway";
 /// Linux's capabilities, in the order of their numbers.

@@ -3,10 +3,11 @@
 //! Owns: the shapes. `planner::control` turns a write into guards and changes on a copy of the
 //! applied state. The manager assigns a request id, so that a retry gets the recorded answer.
 
+use crate::access::{Access, Grant, Name, User};
 use crate::alert::Alert;
 use crate::entry::Outcome;
 use crate::gateway::certificate::Certificate;
-use crate::id::{JobId, NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId};
+use crate::id::{JobId, NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId, UserId};
 use crate::keyvalue::{Batch, Key, Value};
 use crate::network::NetworkSpec;
 use crate::overlay::{ContainerRequest, WantedAttachment};
@@ -218,6 +219,36 @@ pub enum Write {
         id: JobId,
         result: BackupProgress,
     },
+    /// A write of a user, which is refused unless the user's role allows it.
+    AsUser {
+        user: UserId,
+        write: Box<Write>,
+    },
+    /// Creates a user, or replaces the one with the id `old`.
+    PutUser {
+        user: Box<User>,
+        old: Option<UserId>,
+    },
+    RemoveUser {
+        id: UserId,
+    },
+    /// Changes the grants of a stack. From the first such write on, they bind all its services.
+    ChangeGrants {
+        stack: String,
+        add: Vec<Grant>,
+        remove: Vec<Grant>,
+    },
+    /// Makes a stack one for administrators again.
+    RemoveGrants {
+        stack: String,
+    },
+    /// Records names of volumes, stores or images that nobody has as those of a stack.
+    TakeNames {
+        stack: String,
+        names: Vec<Name>,
+    },
+    /// Changes the settings for users. The first authority stays.
+    SetAccess(Box<Access>),
 }
 
 /// Direction of an update.

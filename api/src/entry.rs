@@ -5,12 +5,13 @@
 //! Invariants: a refused entry changes nothing; ids and times are part of the entry; at most
 //! [`MAX_ENTRY_BYTES`] encoded.
 
+use crate::access::{Access, Grants, Name, User};
 use crate::alert::Alert;
 use crate::automation::Scale;
 use crate::error::Error;
 use crate::gateway::certificate::Certificate;
 use crate::generic::GenericResource;
-use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
+use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId, UserId};
 use crate::keyvalue::{Key, Receipt, Value};
 use crate::network::{Allocation, Network, NetworkAddress};
 use crate::object::{Cluster, Node, NodeDescription, NodeStatus, Service, Template, UpdateStatus};
@@ -241,6 +242,13 @@ pub enum Change {
     /// Sets or removes the ends of mutes, by the name of what they mute.
     SetMutes(Vec<(String, Option<Time>)>),
     SetSwarmBackups(Option<Arc<SwarmBackups>>),
+    /// Sets or removes users.
+    SetUsers(Vec<(UserId, Option<Arc<User>>)>),
+    /// Sets the grants of a stack, or removes them together with its records of names.
+    SetGrants(String, Option<Arc<Grants>>),
+    /// Sets or removes the stacks that own names.
+    SetOwners(Vec<(Name, Option<String>)>),
+    SetAccess(Arc<Access>),
 }
 
 /// New tasks of one service and template, as columns.

@@ -26,6 +26,8 @@ pub struct Event {
     pub detail: String,
     /// `name`, `replicas.old`, `replicas.new`, …
     pub attributes: BTreeMap<String, String>,
+    /// Stack of a service, task, network, secret or config, which may be gone when the event is read.
+    pub stack: Option<String>,
 }
 
 /// Type of the object.

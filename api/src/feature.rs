@@ -110,6 +110,8 @@ pub enum Feature {
     Compose,
     /// Labels of containers with the sizes, durations and booleans of flags, such as `1.5g`.
     Spellings,
+    /// Users, grants, and the audit log.
+    Access,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -139,7 +141,8 @@ impl Feature {
             | Self::Alerts
             | Self::SwarmBackups
             | Self::Compose
-            | Self::Spellings => 12,
+            | Self::Spellings
+            | Self::Access => 12,
             Self::Test => 1_000,
         }
     }

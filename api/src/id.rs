@@ -136,6 +136,8 @@ ids! {
     VolumeId;
     /// One attempt to move, back up or restore volumes.
     JobId;
+    /// A user, until its certificates are replaced.
+    UserId;
 }
 
 #[cfg(test)]

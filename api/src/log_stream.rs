@@ -27,6 +27,8 @@ pub enum LogSelector {
     Task(TaskId),
     /// Requests to the gateway, by the [id of their host](crate::gateway::log_id).
     Access(TaskId),
+    /// The audit log of a manager.
+    Audit,
 }
 
 /// A request for log lines.

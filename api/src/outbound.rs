@@ -71,6 +71,15 @@ impl Outbound {
         self.0.is_empty()
     }
 
+    /// True if it may reach the node's loopback interface, or another guarded range.
+    pub fn has_guarded_target(&self) -> bool {
+        self.0.iter().any(|entry| match &entry.target {
+            Target::Name(name) => name == LOCALHOST,
+            Target::Net(net) => GUARDED.iter().any(|guard| guard.includes(net)),
+            Target::Any | Target::Below(_) => false,
+        })
+    }
+
     /// True if the name may be looked up.
     pub fn resolves(&self, name: &str) -> bool {
         let name = canonical_name(name);

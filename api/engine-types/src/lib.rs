@@ -9,6 +9,7 @@
 //! Never: meaning, which is the conversions' task. (`bollard-stubs` has these types too, but with
 //! unordered maps, without `PreviousSpec`, and with enumerations that hide which value was refused.)
 
+pub mod access;
 pub mod client;
 pub mod container;
 pub mod create;

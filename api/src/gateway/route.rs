@@ -111,7 +111,7 @@ impl Matcher {
         }
     }
 
-    fn named_hosts(&self) -> Vec<&str> {
+    pub fn named_hosts(&self) -> Vec<&str> {
         match self {
             Self::Host(host) => vec![host],
             Self::All(parts) | Self::Any(parts) => {

@@ -28,6 +28,7 @@ pub const HTTP_PREFIX: &str = "wsw.http.";
 /// Declaration of one label.
 #[derive(Debug)]
 pub struct Label {
+    pub id: Id,
     /// The whole name, or its beginning if there is a `suffix`.
     pub name: &'static str,
     /// What the rest of the name stands for.
@@ -94,8 +95,14 @@ pub enum ComposeKey {
 }
 
 impl Label {
-    const fn new(name: &'static str, group: Group, kind: Type, help: &'static str) -> Self {
+    const fn new(
+        (id, name): (Id, &'static str),
+        group: Group,
+        kind: Type,
+        help: &'static str,
+    ) -> Self {
         Self {
+            id,
             name,
             suffix: "",
             group,

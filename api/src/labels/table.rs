@@ -16,10 +16,17 @@ macro_rules! labels {
     )* })*) => {
         $($($(#[doc = $help])+ pub const $constant: &str = $name;)*)*
 
+        /// The labels as an enum, for code that must not compile until it has decided about each.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[allow(non_camel_case_types, reason = "the names of the constants")]
+        pub enum Id {
+            $($($constant,)*)*
+        }
+
         /// All labels, in the order of the manual.
         pub const ALL: &[Label] = &[$($(Label {
             $($field: $value,)*
-            ..Label::new($name, Group::$group, $kind, concat!($($help),+))
+            ..Label::new((Id::$constant, $name), Group::$group, $kind, concat!($($help),+))
         },)*)*];
     };
 }

@@ -10,7 +10,8 @@ mod tests;
 
 use super::host;
 use super::route::{
-    Cookie, DEFAULT_WEIGHT, MAX_SERVICE_ROUTES, Middleware, Route, Rule, Schemes, Target, Tls,
+    Cookie, DEFAULT_WEIGHT, MAX_SERVICE_ROUTES, Matcher, Middleware, Route, Rule, Schemes, Target,
+    Tls,
 };
 use super::settings::Traefik;
 use crate::automation::STACK;
@@ -28,6 +29,8 @@ type Labels = BTreeMap<String, String>;
 type Named<'a> = BTreeMap<&'a str, Options<'a>>;
 /// Finds a service by the host in a URL and the stack in which that is used.
 pub type FindService<'a> = &'a dyn Fn(Option<&str>, &str) -> Option<ServiceId>;
+/// Tells whether the first service may use what the labels of the second one define.
+pub type MayUse<'a> = &'a dyn Fn(ServiceId, ServiceId) -> bool;
 
 fn own(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
     let later = labels.range(PREFIX.to_owned()..);
@@ -43,6 +46,17 @@ pub fn has_labels(labels: &Labels) -> bool {
 pub fn ports(labels: &Labels) -> impl Iterator<Item = u16> {
     let named = own(labels).filter(|(label, _)| label.ends_with(".server.port"));
     named.filter_map(|(_, value)| value.parse().ok())
+}
+
+/// Returns the label of each router's rule with its condition, whatever the gateway's settings are: they may
+/// change later.
+pub fn rules(labels: &Labels) -> impl Iterator<Item = (String, Matcher)> {
+    own(labels).filter_map(|(label, value)| {
+        let lower = label.to_ascii_lowercase();
+        let is_rule = lower.starts_with("http.routers.") && lower.ends_with(".rule");
+        let matcher = is_rule.then(|| rule::parse(value).ok()).flatten()?;
+        Some((format!("{PREFIX}{label}"), matcher))
+    })
 }
 
 /// What the labels of one service define.
@@ -101,6 +115,7 @@ pub struct Translator<'a> {
     settings: &'a Traefik,
     services: BTreeMap<ServiceId, Definitions<'a>>,
     find_service: FindService<'a>,
+    may_use: MayUse<'a>,
 }
 
 impl<'a> Translator<'a> {
@@ -109,6 +124,7 @@ impl<'a> Translator<'a> {
         settings: &'a Traefik,
         services: impl Iterator<Item = (ServiceId, &'a Labels, Option<u16>)>,
         find_service: FindService<'a>,
+        may_use: MayUse<'a>,
     ) -> Self {
         let labelled =
             services.filter(|(_, labels, _)| settings.reads_labels && has_labels(labels));
@@ -117,6 +133,7 @@ impl<'a> Translator<'a> {
             settings,
             services: labelled.map(read).collect(),
             find_service,
+            may_use,
         }
     }
 
@@ -220,6 +237,7 @@ impl<'a> Translator<'a> {
         let others = self.services.iter();
         let mut found: Vec<_> = others
             .filter_map(|(id, other)| Some((*id, table(other).get(name)?, other.stack == stack)))
+            .filter(|(id, ..)| (self.may_use)(user, *id))
             .collect();
         if found.iter().any(|(_, _, is_near)| *is_near) {
             found.retain(|(_, _, is_near)| *is_near);

@@ -27,7 +27,7 @@ fn translate(services: &[&str]) -> (Vec<Route>, Vec<String>) {
     };
     let find = |_: Option<&str>, host: &str| (host == "login").then(ServiceId::default);
     let services = ids.zip(&labels).map(|(id, labels)| (id, labels, None));
-    let translator = Translator::new(&settings, services, &find);
+    let translator = Translator::new(&settings, services, &find, &|_, _| true);
     translator.routes(ServiceId::default(), &Tls::Auto)
 }
 
