@@ -14,13 +14,14 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::broadcast;
+use wsw_api::access::stack_of;
 use wsw_api::entry::{Change, Entry};
 use wsw_api::event::{Action, Event, Kind, MAX_BACKLOG};
 use wsw_api::id::{NetworkId, NodeId, PayloadId, ServiceId};
 use wsw_api::network::Network;
 use wsw_api::object::{Node, Service, UpdateState, UpdateStatus};
 use wsw_api::payload::{Payload, PayloadKind};
-use wsw_api::spec::{Availability, NodeRole};
+use wsw_api::spec::{Annotations, Availability, NodeRole};
 use wsw_api::time::Time;
 use wsw_api::volume::VolumeClaim;
 use wsw_planner::Store;
@@ -184,24 +185,40 @@ impl PriorObjects {
     pub fn events(&self, store: &Store, entry: &Entry) -> Vec<Event> {
         let services = self.services.iter().filter_map(|(id, old)| {
             let new = ServiceState::read(store, id);
-            service_event(*id, old.as_ref(), new.as_ref(), scale_reason(entry, id))
+            let parts = service_event(*id, old.as_ref(), new.as_ref(), scale_reason(entry, id))?;
+            Some((
+                parts,
+                stack(&old.as_ref().or(new.as_ref())?.service.spec.annotations),
+            ))
         });
         let nodes = self.nodes.iter().filter_map(|(id, old)| {
-            node_event(*id, old.as_deref(), store.node(id).map(|new| &**new))
+            Some((
+                node_event(*id, old.as_deref(), store.node(id).map(|new| &**new))?,
+                None,
+            ))
         });
-        let event = |(kind, action, id, attributes)| Event {
+        let event = |((kind, action, id, attributes), stack)| Event {
             time: entry.time,
             kind,
             action,
             id,
             detail: String::new(),
             attributes,
+            stack,
         };
         let networks = self.networks.iter().filter_map(|(id, old)| {
-            network_event(*id, old.as_deref(), store.network(id).map(|new| &**new))
+            let (old, new) = (old.as_deref(), store.network(id).map(|new| &**new));
+            Some((
+                network_event(*id, old, new)?,
+                stack(&old.or(new)?.spec.annotations),
+            ))
         });
         let payloads = self.payloads.iter().filter_map(|(id, old)| {
-            payload_event(*id, old.as_deref(), store.payload(id).map(|new| &**new))
+            let (old, new) = (old.as_deref(), store.payload(id).map(|new| &**new));
+            Some((
+                payload_event(*id, old, new)?,
+                stack(&old.or(new)?.spec.annotations),
+            ))
         });
         let objects = services.chain(nodes).chain(networks).chain(payloads);
         let volumes = self.volumes.iter().filter_map(|(name, old)| {
@@ -213,6 +230,10 @@ impl PriorObjects {
         });
         objects.map(event).chain(volumes.flatten()).collect()
     }
+}
+
+fn stack(annotations: &Annotations) -> Option<String> {
+    stack_of(&annotations.labels).map(str::to_owned)
 }
 
 /// Derives the events about a volume's backups, moves and restores.
@@ -239,6 +260,7 @@ fn volume_events(before: &VolumeClaim, claim: &VolumeClaim, time: Time) -> Vec<E
         action,
         id: claim.name.clone(),
         detail: detail.to_owned(),
+        stack: None,
         attributes: (attribute.into_iter())
             .map(|(name, value)| (name.to_owned(), value.clone()))
             .collect(),

@@ -70,6 +70,18 @@ pub(crate) fn volume_name(
     })
 }
 
+/// Splits such a name into the volume that one slot has adopted, and the name for the other slots.
+pub(crate) fn split_adopted(name: &str) -> Option<(&str, &str)> {
+    let rest = name
+        .strip_prefix(ADOPTED)?
+        .strip_prefix(" eq .Task.Slot \"")?;
+    let rest = rest
+        .trim_start_matches(|c: char| c.is_ascii_digit())
+        .strip_prefix("\"}}")?;
+    let (own, others) = rest.strip_suffix("{{end}}")?.split_once("{{else}}")?;
+    (!own.contains("{{")).then_some((own, others))
+}
+
 /// Gives the anonymous volume at `target` a name, and adds its mount if the spec has none.
 pub(crate) fn name_volume(spec: &mut ServiceSpec, target: &str, name: String) {
     let target = mount_at(spec, target)

@@ -15,6 +15,7 @@
 //!        Sessions::touched <───────────────────────────────────────────────────────────┘
 //! ```
 
+pub mod access;
 mod agenda;
 pub mod alerts;
 pub mod autoscale;

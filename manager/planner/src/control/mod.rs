@@ -4,6 +4,7 @@
 //! writes nothing.
 //! Invariant: a refusal names the field, and a refused request changes nothing.
 
+mod access;
 mod alerts;
 mod automation;
 mod cluster;
@@ -152,5 +153,16 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::MuteAlerts { name, period } => alerts::mute(view, name, *period, now),
         Write::BackUpSwarm { is_check } => swarm_backups::begin(view, *is_check, now, mint),
         Write::EndSwarmBackup { id, result } => Ok(swarm_backups::end(view, *id, result)),
+        Write::AsUser { user, write } => {
+            access::check_write(view, user, write).and_then(|()| handle(view, write, now, mint))
+        }
+        Write::PutUser { user, old } => access::put_user(view, user, *old),
+        Write::RemoveUser { id } => access::remove_user(view, *id),
+        Write::ChangeGrants { stack, add, remove } => {
+            access::change_grants(view, stack, add, remove)
+        }
+        Write::RemoveGrants { stack } => access::remove_grants(view, stack),
+        Write::TakeNames { stack, names } => access::take_names(view, stack, names),
+        Write::SetAccess(new) => access::set_access(view, new),
     }
 }

@@ -22,6 +22,7 @@ const MAX_POOLS: usize = 16;
 
 pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> Result<Decision> {
     validate::annotations(&spec.annotations)?;
+    crate::access::check_network(view, spec)?;
     if spec.driver == wsw_api::network::MACVLAN {
         view.require(Feature::NodeNetworks)?;
     }

@@ -142,6 +142,9 @@ pub(super) fn update(view: &Store, id: &NodeId, version: u64, spec: &NodeSpec) -
 /// Refuses a demotion that would leave no quorum of reachable managers (SwarmKit's safeguard). The
 /// leader calls it, since it knows which ones respond.
 pub fn check_demotion(view: &Store, seen: &RaftMembers, write: &Write) -> Result<()> {
+    if let Write::AsUser { write, .. } = write {
+        return check_demotion(view, seen, write);
+    }
     let Write::UpdateNode { id, spec, .. } = write else {
         return Ok(());
     };

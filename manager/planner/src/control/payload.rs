@@ -7,6 +7,7 @@
 //! Never: puts content into an error text.
 
 use super::Decision;
+use crate::access::check_same_stack;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::{Mint, Store};
 use std::sync::Arc;
@@ -42,6 +43,13 @@ pub(super) fn create(
         .get(VERSION_OF)
         .map(|label| find_earlier(view, kind, label))
         .transpose()?;
+    if let Some(earlier) = earlier {
+        check_same_stack(
+            view,
+            &earlier.spec.annotations.labels,
+            &spec.annotations.labels,
+        )?;
+    }
     let rollover = earlier.is_some();
     if let Some(earlier) = earlier.filter(|earlier| earlier.name() == name) {
         if is_same(&earlier.spec, spec) {
@@ -77,6 +85,7 @@ pub(super) fn update(
 ) -> Result<Decision> {
     view.require(Feature::Payloads)?;
     let old = find(view, id)?;
+    check_same_stack(view, &old.spec.annotations.labels, &spec.annotations.labels)?;
     let has_data = !spec.data.reveal().is_empty();
     let is_other_data = has_data && spec.data != old.spec.data;
     let is_of_stack = old.spec.annotations.labels.contains_key(STACK);

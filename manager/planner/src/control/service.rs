@@ -7,7 +7,7 @@ use crate::plan::standing::has_failed;
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::revision::{self, next_version, ports, rollback_status, template};
-use crate::{Mint, Store, handover, kept};
+use crate::{Mint, Store, access, handover, kept};
 use std::mem::discriminant;
 use std::sync::Arc;
 use wsw_api::control::Rollback;
@@ -26,6 +26,8 @@ pub(super) fn create(
     mint: &mut Mint<'_>,
 ) -> Result<Decision> {
     validate::service(spec)?;
+    access::check_service(view, None, spec)?;
+    super::access::check_ports(view, spec)?;
     let mut warnings = super::automation::check(view, None, spec)?;
     warnings.extend(validate::unknown_descriptors(spec));
     warnings.extend(service_volumes::check_service(view, None, spec)?);
@@ -141,6 +143,8 @@ pub(super) fn update(
     let target = Some(old.spec.clone()).filter(|_| !has_failed(view, old));
     let mut warnings;
     if rollback == Rollback::No {
+        access::check_service(view, Some(&old.spec), spec)?;
+        super::access::check_ports(view, spec)?;
         warnings = super::automation::check(view, Some(old), spec)?;
         warnings.extend(validate::unknown_descriptors(spec));
         warnings.extend(service_volumes::check_service(view, Some(&old.spec), spec)?);
@@ -171,10 +175,12 @@ pub(super) fn update(
                 format!("service {id} does not have a previous spec"),
             ));
         };
+        let restored = kept::for_rollback(&previous, &old.spec);
+        access::check_service(view, Some(&old.spec), &restored)?;
         super::automation::check_cycle(view, &previous)?;
         options::check_joins(view, &previous)?;
         warnings = gateway::check_service(view, Some(old), &previous)?;
-        service.spec = kept::for_rollback(&previous, &old.spec);
+        service.spec = restored;
         service.previous_spec = target;
         service.update_status = Some(rollback_status(now, "manually requested rollback"));
     }

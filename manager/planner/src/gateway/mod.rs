@@ -9,7 +9,9 @@ pub mod certificates;
 mod tests;
 
 use crate::Store;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use wsw_api::access::{Grant, Kind, Name};
 use wsw_api::automation::STACK;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::{self, Owner};
@@ -62,11 +64,34 @@ pub(crate) fn secret<'a>(view: &'a Store, spec: &ServiceSpec, name: &str) -> Opt
     own.or_else(|| find(name)).map(|found| &**found)
 }
 
+/// False once a stack has lost the share of a secret.
+fn may_read(view: &Store, spec: &ServiceSpec, secret: &Payload) -> bool {
+    let name = Name::new(Kind::Secret, secret.name());
+    view.guarded(stack(spec))
+        .is_none_or(|stack| view.may_use(stack, &name))
+}
+
 /// Finds a service by a name that tasks of a stack can use.
 fn service(view: &Store, stack: Option<&str>, host: &str) -> Option<ServiceId> {
     let name = host.strip_prefix("tasks.").unwrap_or(host);
     let own = stack.and_then(|stack| view.service_by_name(&format!("{stack}_{name}")));
-    Some(own.or_else(|| view.service_by_name(name))?.id)
+    let found = own.or_else(|| view.service_by_name(name))?;
+    let name = Name::new(Kind::Service, found.name());
+    let is_allowed = view
+        .guarded(stack)
+        .is_none_or(|stack| view.may_use(stack, &name));
+    is_allowed.then_some(found.id)
+}
+
+/// True if a router of Traefik may use a middleware or service that another service's labels define. Those of a
+/// stack with grants count for no other, and it uses those of others only if they are shared.
+fn may_use(view: &Store, user: &ServiceSpec, owner: &ServiceSpec) -> bool {
+    let share = || Grant::share(Kind::Service, &owner.annotations.name);
+    match view.guarded(stack(user)) {
+        _ if stack(user) == stack(owner) => true,
+        Some(own) => view.is_granted(own, &share()),
+        None => view.guarded(stack(owner)).is_none(),
+    }
 }
 
 impl Routing {
@@ -97,7 +122,13 @@ impl Routing {
         let labels = specs
             .iter()
             .map(|(id, spec)| (*id, &spec.annotations.labels, only_port(spec)));
-        let translator = Translator::new(&routing.settings.traefik, labels, &find_service);
+        let by_id = LazyCell::new(|| specs.iter().copied().collect::<BTreeMap<_, _>>());
+        let is_allowed = |user, owner| {
+            let pair = by_id.get(&user).zip(by_id.get(&owner));
+            pair.is_some_and(|(user, owner)| may_use(view, user, owner))
+        };
+        let settings = &routing.settings.traefik;
+        let translator = Translator::new(settings, labels, &find_service, &is_allowed);
         let mut claims = BTreeMap::new();
         for (id, spec) in &specs {
             let mut own = ServiceRoutes::read(view, *id, spec, &translator);
@@ -199,7 +230,7 @@ impl ServiceRoutes {
             service: id,
             labels: &spec.annotations.labels,
             port: only_port(spec).unwrap_or(DEFAULT_PORT),
-            secret: &|name| secret(view, spec, name),
+            secret: &|name| secret(view, spec, name).filter(|it| may_read(view, spec, it)),
         };
         let mut own = Self::default();
         match labels::routes(owner) {

@@ -80,6 +80,7 @@ pub(crate) fn automatic_rollback(
         update_status: Some(rollback_status(now, message)),
         ..(**old).clone()
     };
+    crate::access::check_service(view, Some(&old.spec), &service.spec)?;
     let (guards, mut changes) = replace(view, old, service)?;
     if let Some(auth) = view.registry_auth(&old.id) {
         changes.push(Change::RegistryAuth {

@@ -58,13 +58,7 @@ impl Store {
 
     fn change(&mut self, change: &Change, touched: &mut ChangeSet, loose: &mut Loose) {
         match change {
-            Change::PutCluster(cluster) => {
-                let mut cluster = (**cluster).clone();
-                cluster.meta = self.stamp(self.cluster.as_ref().map(|old| old.meta));
-                self.cluster = Some(Arc::new(cluster));
-                touched.cluster = true;
-                self.apply_volume_scope(touched);
-            }
+            Change::PutCluster(cluster) => self.put_cluster((**cluster).clone(), touched),
             Change::FinishRotation { root_ca } => self.finish_rotation(root_ca, touched),
             Change::PutNode(node) => {
                 let mut node = (**node).clone();
@@ -176,7 +170,18 @@ impl Store {
             Change::SetAlerts(rows) => set_rows(&mut self.alerts, rows),
             Change::SetMutes(rows) => set_rows(&mut self.mutes, rows),
             Change::SetSwarmBackups(new) => self.swarm_backups.clone_from(new),
+            Change::SetUsers(rows) => set_rows(&mut self.users, rows),
+            Change::SetGrants(stack, grants) => self.set_grants(stack, grants.as_ref(), touched),
+            Change::SetOwners(rows) => set_rows(&mut self.owners, rows),
+            Change::SetAccess(new) => self.access = Some(new.clone()),
         }
+    }
+
+    fn put_cluster(&mut self, mut cluster: Cluster, touched: &mut ChangeSet) {
+        cluster.meta = self.stamp(self.cluster.as_ref().map(|old| old.meta));
+        self.cluster = Some(Arc::new(cluster));
+        touched.cluster = true;
+        self.apply_volume_scope(touched);
     }
 
     /// Removes a node and everything that it has reported.

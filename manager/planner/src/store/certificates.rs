@@ -24,6 +24,7 @@ impl Store {
     pub fn has_same_routes(&self, earlier: &Self) -> bool {
         self.services.ptr_eq(&earlier.services)
             && self.payloads.ptr_eq(&earlier.payloads)
+            && self.grants.ptr_eq(&earlier.grants)
             && self.feature_level() == earlier.feature_level()
     }
 

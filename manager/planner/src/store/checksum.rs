@@ -78,6 +78,12 @@ impl Store {
             let Key { store, key, .. } = &**key;
             format!("key {key:?} of store {store}")
         });
+        list.add(&self.users, &taken.users, |_, it| {
+            format!("user {}", it.name)
+        });
+        list.add(&self.grants, &taken.grants, |stack, _| {
+            format!("grants of stack {stack}")
+        });
         list.add(&self.nodes, &taken.nodes, |id, _| format!("node {id}"));
         list.add(&self.tasks, &taken.tasks, |id, _| format!("task {id}"));
         match (list.named.join(", "), list.more) {

@@ -19,7 +19,8 @@ pub fn has_gateway(node: &Node) -> bool {
 impl Store {
     /// Fails for a config that an earlier version has accepted.
     pub fn gateway_settings(&self) -> Result<Settings> {
-        match self.payload_by_name(PayloadKind::Config, CONFIG) {
+        let config = self.payload_by_name(PayloadKind::Config, CONFIG);
+        match config.or(self.unlisted_config.as_ref()) {
             Some(config) => Settings::parse(config.spec.data.reveal()),
             None => Ok(Settings::default()),
         }

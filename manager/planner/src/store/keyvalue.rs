@@ -49,6 +49,16 @@ impl Values {
         })
     }
 
+    /// Returns these stores alone.
+    pub(super) fn only(&self, is_kept: impl Fn(&str) -> bool) -> Self {
+        let mut kept = Self::default();
+        for (name, _) in self.stores().filter(|(name, _)| is_kept(name)) {
+            self.of(name)
+                .for_each(|(key, value)| kept.set(key, Some(value)));
+        }
+        kept
+    }
+
     pub(super) fn rows(&self) -> Vec<(Arc<Key>, Value)> {
         self.all.clone().into_iter().collect()
     }

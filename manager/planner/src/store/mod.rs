@@ -7,6 +7,7 @@
 //! nothing that the tables do not imply.
 //! Never: decides anything, reads a clock.
 
+mod access;
 mod addresses;
 mod alerts;
 mod apply;
@@ -25,6 +26,7 @@ mod network;
 mod nodes;
 mod payload;
 mod releases;
+mod restricted;
 mod scale;
 mod snapshot;
 mod template;
@@ -54,12 +56,13 @@ pub use snapshot::{SNAPSHOT_VERSION, Snapshot};
 use imbl::{OrdMap, OrdSet, Vector};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use wsw_api::access::{Access, Grants, Name, User};
 use wsw_api::alert::Alert;
 use wsw_api::automation::Automation;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::gateway::certificate::Certificate;
-use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId};
+use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId, UserId};
 use wsw_api::keyvalue::Receipt;
 use wsw_api::network::{Network, NetworkAddress};
 use wsw_api::object::{Cluster, Node, NodeState, Service, Template};
@@ -143,6 +146,12 @@ pub struct Store {
     alerts: OrdMap<Subject, Arc<Alert>>,
     mutes: OrdMap<String, Time>,
     swarm_backups: Option<Arc<SwarmBackups>>,
+    users: OrdMap<UserId, Arc<User>>,
+    grants: OrdMap<String, Arc<Grants>>,
+    owners: OrdMap<Name, String>,
+    access: Option<Arc<Access>>,
+    /// The gateway's config in a user's part of the state, where it is no object.
+    unlisted_config: Option<Arc<Payload>>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for
     /// readers and drafts: no part of the replicated state.
     wall_ahead: i64,

@@ -5,6 +5,7 @@
 use super::{ChangeSet, Failures, Store};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use wsw_api::access::{Access, Grants, Name, User};
 use wsw_api::alert::Alert;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
@@ -82,13 +83,21 @@ pub struct Snapshot {
     /// Stray copies of volumes, from the twelfth feature level on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub strays: Vec<(NodeId, Arc<[StrayCopy]>)>,
-    /// From the same level on, like the next two.
+    /// From the same level on, like all that follow.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub alerts: Vec<Arc<Alert>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mutes: Vec<(String, Time)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_backups: Option<Arc<SwarmBackups>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub users: Vec<Arc<User>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub grants: Vec<(String, Arc<Grants>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub owners: Vec<(Name, String)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Arc<Access>>,
 }
 
 impl Store {
@@ -148,6 +157,10 @@ impl Store {
             alerts: self.alerts.values().cloned().collect(),
             mutes: self.mutes.clone().into_iter().collect(),
             swarm_backups: self.swarm_backups.clone(),
+            users: self.users.values().cloned().collect(),
+            grants: self.grants.clone().into_iter().collect(),
+            owners: self.owners.clone().into_iter().collect(),
+            access: self.access.clone(),
             values: self.values.rows(),
             receipts: self.receipts.values().cloned().collect(),
             certificates: self.certificates().cloned().collect(),
@@ -172,6 +185,14 @@ impl Store {
             cluster: snapshot.cluster,
             mutes: snapshot.mutes.into_iter().collect(),
             swarm_backups: snapshot.swarm_backups,
+            users: snapshot
+                .users
+                .into_iter()
+                .map(|own| (own.id, own))
+                .collect(),
+            grants: snapshot.grants.into_iter().collect(),
+            owners: snapshot.owners.into_iter().collect(),
+            access: snapshot.access,
             ..Self::default()
         };
         let mut touched = ChangeSet::default();

@@ -9,6 +9,7 @@
 //! Invariants: a line of the file is never changed; `WSW_GOLDEN=1 cargo test -p wsw-sim -- golden`
 //! adds the missing ones.
 
+mod access;
 mod alerts;
 mod containers;
 mod fifth_level;
@@ -95,6 +96,7 @@ pub fn all() -> Vec<Form> {
         .chain(keyvalue::all())
         .chain(gateway::all())
         .chain(releases::all())
+        .chain(access::all())
         .collect()
 }
 

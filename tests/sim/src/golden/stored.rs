@@ -255,6 +255,10 @@ fn name(change: &Change) -> &'static str {
         Change::SetScale { .. } => "set-scale",
         Change::SetStrays { .. } => "strays",
         Change::SetAlerts(_) | Change::SetMutes(_) | Change::SetSwarmBackups(_) => "alerts",
+        Change::SetUsers(_)
+        | Change::SetGrants(..)
+        | Change::SetOwners(_)
+        | Change::SetAccess(_) => "access",
         Change::SetValues(_) | Change::RemoveKeyValueStore(_) => "values",
         Change::SetCertificate(..) | Change::SetIssuer(..) => "certificates",
         Change::PutRelease(..) | Change::ReleaseStep { .. } | Change::RemoveRelease { .. } => {

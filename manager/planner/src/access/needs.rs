@@ -1,0 +1,319 @@
+//! The grants that a stack lacks for its services and networks, and the refusal that names them.
+
+use super::asks::{Ask, Asks};
+use super::hosts;
+use super::names::{Others, check_same_stack, image_rules};
+use crate::Store;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{Ipv4Addr, Ipv6Addr};
+use wsw_api::access::{self, Grant, Kind, nearest_stack, stack_of};
+use wsw_api::automation::Automation;
+use wsw_api::error::{Error, Result};
+use wsw_api::id::ServiceId;
+use wsw_api::labels::{PREFIX, STOPPED};
+use wsw_api::network::{Ipam, NetworkSpec};
+use wsw_api::service_labels::is_stopped;
+use wsw_api::spec::{ServiceMode, ServiceSpec, TaskSpec};
+use wsw_api::subnet::Subnet;
+use wsw_api::task::Task;
+
+/// Reasons that one refusal lists. Its command has all grants.
+const MAX_REASONS: usize = 10;
+/// Ranges in which a stack chooses its own subnets.
+const PRIVATE: [Subnet; 4] = [
+    Subnet::v4(Ipv4Addr::new(10, 0, 0, 0), 8),
+    Subnet::v4(Ipv4Addr::new(172, 16, 0, 0), 12),
+    Subnet::v4(Ipv4Addr::new(192, 168, 0, 0), 16),
+    Subnet::v6(Ipv6Addr::new(0xfc00, 0, 0, 0, 0, 0, 0, 0), 7),
+];
+
+/// Missing grants, each with the first field that asks for it.
+type Needs = BTreeMap<Grant, String>;
+
+/// Returns the grants that a stack lacks for these services. An error is for what no grant allows.
+fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
+    let others = LazyCell::new(|| Others::of(view, stack));
+    let foreign_hosts = LazyCell::new(|| hosts::foreign_hosts(view, stack));
+    let images = image_rules(view, stack);
+    let mut all = Needs::new();
+    for spec in specs {
+        let mut asks = Asks::of(view, spec);
+        asks.routes(stack);
+        asks.aliases(stack);
+        add_joined(view, stack, &spec.task, &mut BTreeSet::new(), &mut all);
+        for (field, ask) in asks.all {
+            let field = format!("service {}, {field}", spec.annotations.name);
+            let missing = match ask {
+                Ask::Refused(why) => return Err(Error::forbidden(format!("{field}: {why}"))),
+                Ask::Image(reference) => images.missing(&reference),
+                Ask::Grant(grant @ Grant::Host { .. }) => {
+                    Some(grant).filter(|it| !hosts::is_granted(view, stack, it, &foreign_hosts))
+                }
+                Ask::Grant(grant) => Some(grant).filter(|it| !view.is_granted(stack, it)),
+                Ask::Backups(name) if view.owner(&name).is_some_and(|it| it != stack) => {
+                    return Err(Error::forbidden(format!(
+                        "{field}: only the owner of {} has labels for its backups",
+                        name.name
+                    )));
+                }
+                Ask::Backups(_) => None,
+                Ask::Use(name) if view.may_use(stack, &name) => None,
+                // A release creates its services one after the other.
+                Ask::Use(name)
+                    if name.kind == Kind::Service
+                        && view.service_by_name(&name.name).is_none()
+                        && nearest_stack(&name, view.stacks()) == Some(stack) =>
+                {
+                    None
+                }
+                Ask::Use(name) => Some(others.grant_for(&name)),
+            };
+            if let Some(grant) = missing {
+                all.entry(grant).or_insert(field);
+            }
+        }
+    }
+    all.extend(memory(view, stack, specs)?.map(|it| (it, "the sum of the memory limits".into())));
+    Ok(all)
+}
+
+/// Returns the limit of memory that the stack would need with these services, if it has a lower one.
+fn memory(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Option<Grant>> {
+    let mut grants = view
+        .grants()
+        .get(stack)
+        .into_iter()
+        .flat_map(|it| it.iter());
+    let Some(&Grant::Memory(limit)) = grants.find(|it| matches!(it, Grant::Memory(_))) else {
+        return Ok(None);
+    };
+    let bytes = |spec: &ServiceSpec| spec.task.resources.limits.memory_bytes;
+    if let Some(spec) = specs.iter().find(|spec| bytes(spec) == 0) {
+        return Err(Error::forbidden(format!(
+            "service {} needs a memory limit, because stack {stack} has one",
+            spec.annotations.name
+        )));
+    }
+    let all = of_stack(view, stack).chain(specs.iter().copied());
+    let by_name: BTreeMap<_, _> = all.map(|spec| (&spec.annotations.name, spec)).collect();
+    let each = (by_name.values()).map(|spec| bytes(spec).saturating_mul(most_tasks(view, spec)));
+    let sum = each.fold(0, u64::saturating_add);
+    Ok((sum > limit).then_some(Grant::Memory(sum)))
+}
+
+fn most_tasks(view: &Store, spec: &ServiceSpec) -> u64 {
+    let labels = &spec.annotations.labels;
+    let scaled = Automation::of_stored(labels)
+        .scale
+        .map_or(0, |rule| rule.max.into());
+    match spec.mode {
+        _ if is_stopped(labels) => 0,
+        ServiceMode::Replicated { replicas } => replicas.max(scaled),
+        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
+        ServiceMode::Global | ServiceMode::GlobalJob => view.node_count() as u64,
+    }
+}
+
+fn of_stack<'a>(view: &'a Store, stack: &'a str) -> impl Iterator<Item = &'a ServiceSpec> {
+    let specs = view.services().map(|service| &*service.spec);
+    specs.filter(move |spec| stack_of(&spec.annotations.labels) == Some(stack))
+}
+
+fn refusal(stack: &str, needs: &Needs) -> Result<()> {
+    if needs.is_empty() {
+        return Ok(());
+    }
+    let reasons = needs.iter().take(MAX_REASONS);
+    let reasons: Vec<_> = reasons
+        .map(|(grant, field)| format!("{grant} ({field})"))
+        .collect();
+    Err(Error::forbidden(format!(
+        "stack {stack} has no grant for {}. An administrator allows it with: {}",
+        reasons.join(", "),
+        access::command(stack, needs.keys())
+    )))
+}
+
+/// Refuses what a stack has no grant for.
+pub fn require(view: &Store, stack: &str, field: &str, grant: Grant) -> Result<()> {
+    let missing = Some(grant).filter(|grant| !view.is_granted(stack, grant));
+    refusal(
+        stack,
+        &missing
+            .map(|it| (it, field.to_owned()))
+            .into_iter()
+            .collect(),
+    )
+}
+
+/// Refuses services of a stack with grants, with one command for all of them.
+pub fn check_services(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<()> {
+    refusal(stack, &needs(view, stack, specs)?)
+}
+
+/// Returns the grants that a stack lacks for the services that it has.
+pub fn missing(view: &Store, stack: &str) -> Result<BTreeSet<Grant>> {
+    let specs: Vec<_> = of_stack(view, stack).collect();
+    Ok(needs(view, stack, &specs)?.into_keys().collect())
+}
+
+/// Checks the spec that a write gives to a service. One that has lost a grant can still be scaled down or
+/// stopped.
+pub(crate) fn check_service(
+    view: &Store,
+    old: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Result<()> {
+    let labels = &spec.annotations.labels;
+    old.map_or(Ok(()), |old| {
+        check_same_stack(view, &old.annotations.labels, labels)
+    })?;
+    let is_reduction = |old: &ServiceSpec| {
+        is_operation(old, spec)
+            && old.task.force_update == spec.task.force_update
+            && !spec.mode.is_job()
+            && most_tasks(view, spec) <= most_tasks(view, old)
+    };
+    match stack_of(labels) {
+        _ if view.grants().is_empty() || old.is_some_and(is_reduction) => Ok(()),
+        Some(stack) if view.grants().contains_key(stack) => check_services(view, stack, &[spec]),
+        Some(stack) => check_collisions(view, stack, spec),
+        None => Ok(()),
+    }
+}
+
+/// A stack without grants may use the objects of others, but not by accident.
+fn check_collisions(view: &Store, stack: &str, spec: &ServiceSpec) -> Result<()> {
+    for name in Asks::of(view, spec).names() {
+        let Some(owner) = view.guarded(view.owner(&name)) else {
+            continue;
+        };
+        if nearest_stack(&name, [stack, owner]) == Some(stack) {
+            return Err(Error::conflict(format!(
+                "{} {} belongs to stack {owner}; give that of {stack} another name",
+                name.kind.as_str(),
+                name.name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// True if an update only scales, stops, starts or restarts a service.
+pub(super) fn is_operation(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let plain = |spec: &ServiceSpec| {
+        let mut spec = spec.clone();
+        (spec.sent, spec.task.force_update) = (None, 0);
+        spec.annotations.labels.remove(STOPPED);
+        if let ServiceMode::Replicated { replicas } = &mut spec.mode {
+            *replicas = 0;
+        }
+        spec
+    };
+    plain(old) == plain(new)
+}
+
+/// Refuses a user in a task that has more than its stack is granted: an administrator started it earlier.
+pub fn check_task(view: &Store, task: &Task) -> Result<()> {
+    let service = view.service(&task.service);
+    let service = service.ok_or_else(|| Error::not_found("the task is gone"))?;
+    let stack = stack_of(&service.spec.annotations.labels).unwrap_or_default();
+    let mut all = Needs::new();
+    add_running(view, stack, task, &mut BTreeSet::new(), &mut all);
+    refusal(stack, &all)
+}
+
+/// Templates that have been looked at.
+type Seen = BTreeSet<(ServiceId, u64)>;
+
+/// Adds what the tasks of the stack have whose namespaces a task joins: it gets the same.
+fn add_joined(view: &Store, stack: &str, task: &TaskSpec, seen: &mut Seen, all: &mut Needs) {
+    let partners = task
+        .container
+        .joins()
+        .filter_map(|name| view.service_by_name(name));
+    for partner in partners.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack)) {
+        for task in view
+            .tasks_of_service(&partner.id)
+            .filter(|it| it.status.state.is_live())
+        {
+            add_running(view, stack, task, seen, all);
+        }
+    }
+}
+
+/// Adds the access to nodes and to other stacks that a task has, and its stack has no grants for.
+fn add_running(view: &Store, stack: &str, task: &Task, seen: &mut Seen, all: &mut Needs) {
+    if !seen.insert((task.service, task.template)) {
+        return;
+    }
+    let template = view.template(&task.service, task.template);
+    let Some((service, template)) = view.service(&task.service).zip(template) else {
+        all.insert(Grant::Privileged, "a task whose settings are gone".into());
+        return;
+    };
+    let spec = ServiceSpec {
+        annotations: template.annotations.clone(),
+        task: (*template.spec).clone(),
+        ..(*service.spec).clone()
+    };
+    for (field, ask) in Asks::of(view, &spec).all {
+        let grant = match ask {
+            Ask::Grant(grant @ (Grant::Privileged | Grant::Bind { .. } | Grant::Share(_))) => grant,
+            Ask::Use(name) if !view.may_use(stack, &name) => Grant::Share(name),
+            // An unknown label has no effect, but a placeholder may be any path.
+            Ask::Refused(_) if !field.starts_with("label ") => Grant::Privileged,
+            Ask::Grant(_) | Ask::Use(_) | Ask::Image(_) | Ask::Backups(_) | Ask::Refused(_) => {
+                continue;
+            }
+        };
+        if !view.is_granted(stack, &grant) {
+            all.entry(grant)
+                .or_insert_with(|| format!("a task of {}, {field}", service.name()));
+        }
+    }
+    add_joined(view, stack, &spec.task, seen, all);
+}
+
+/// Checks a new network of a stack with grants.
+pub(crate) fn check_network(view: &Store, spec: &NetworkSpec) -> Result<()> {
+    let NetworkSpec {
+        annotations,
+        driver: _,
+        scope: _,
+        internal: _,
+        attachable: _,
+        ipv4: _,
+        ipv6: _,
+        options,
+        ipam: Ipam {
+            driver: _,
+            options: _,
+            pools,
+        },
+        config_from,
+    } = spec;
+    let Some(stack) = view.guarded(stack_of(&annotations.labels)) else {
+        return Ok(());
+    };
+    let is_private = |text: &str| {
+        text.parse()
+            .is_ok_and(|subnet| PRIVATE.iter().any(|range| range.includes(&subnet)))
+    };
+    let asked = [
+        ("driver", !spec.is_overlay() || !config_from.is_empty()),
+        ("options", options.keys().any(|key| key.starts_with(PREFIX))),
+        (
+            "public subnet",
+            !pools.iter().all(|pool| is_private(&pool.subnet)),
+        ),
+    ];
+    asked
+        .into_iter()
+        .filter(|(_, is_asked)| *is_asked)
+        .try_for_each(|(what, _)| {
+            let field = format!("network {}, {what}", annotations.name);
+            require(view, stack, &field, Grant::Privileged)
+        })
+}

@@ -1,0 +1,226 @@
+//! Decisions about users and grants. `tests/it/strict/access` has the fields and labels one by one.
+
+use super::{check_services, conceal, has_whole_host};
+use crate::fixture::{World, payload_spec, spec};
+use wsw_api::access::{Grant, Kind, Name, Role, User};
+use wsw_api::automation::STACK;
+use wsw_api::control::{Rollback, Write};
+use wsw_api::id::{ServiceId, UserId};
+use wsw_api::payload::PayloadKind;
+use wsw_api::spec::{ServiceMode, ServiceSpec};
+
+fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
+    let add = flags
+        .iter()
+        .map(|(flag, it)| Grant::parse(flag, it).unwrap());
+    let (stack, add, remove) = (stack.into(), add.collect(), Vec::new());
+    let write = Write::ChangeGrants { stack, add, remove };
+    world.write(write).unwrap();
+}
+
+fn world() -> World {
+    let mut world = World::latest(1);
+    grant(&mut world, "shop", &[("host", "*.example.com")]);
+    grant(&mut world, "blog", &[("host", "www.example.com/blog")]);
+    world
+}
+
+fn user(world: &mut World, role: Role) -> User {
+    let stacks = (role != Role::Admin).then(|| "shop".to_owned());
+    let user = User {
+        id: UserId::from_bytes([role as u8 + 1; 16]),
+        name: role.as_str().into(),
+        role,
+        stacks: stacks.into_iter().collect(),
+        ..User::default()
+    };
+    let (old, new) = (None, Box::new(user.clone()));
+    world.write(Write::PutUser { user: new, old }).unwrap();
+    user
+}
+
+/// Returns the refusal of a user's write; empty if it is made.
+fn refusal(world: &mut World, user: &User, write: Write) -> String {
+    let (user, write) = (user.id, Box::new(write));
+    let result = world.write(Write::AsUser { user, write });
+    result.err().map(|it| it.message).unwrap_or_default()
+}
+
+fn service(stack: &str, name: &str) -> ServiceSpec {
+    let mut spec = spec(&format!("{stack}_{name}"), 1);
+    spec.annotations.labels.insert(STACK.into(), stack.into());
+    spec
+}
+
+fn create(spec: ServiceSpec) -> Write {
+    let spec = Box::new(spec);
+    Write::CreateService { spec }
+}
+
+fn update(world: &World, id: ServiceId, change: fn(&mut ServiceSpec)) -> Write {
+    let old = world.store.service(&id).unwrap();
+    let mut spec = Box::new((*old.spec).clone());
+    change(&mut spec);
+    Write::UpdateService {
+        id,
+        version: old.meta.version,
+        spec,
+        rollback: Rollback::No,
+        is_scaling: false,
+    }
+}
+
+fn scale(spec: &mut ServiceSpec) {
+    spec.mode = ServiceMode::Replicated { replicas: 3 };
+}
+
+#[test]
+fn a_write_needs_its_role_and_its_stack() {
+    let mut world = world();
+    let [own, other] = ["shop", "blog"].map(|stack| world.create(service(stack, "web")));
+    let edit: fn(&mut ServiceSpec) = |spec| spec.task.container.image = "other".into();
+    for role in Role::ALL {
+        let user = user(&mut world, role);
+        for (id, change, needed) in [
+            (own, scale as fn(&mut ServiceSpec), Role::Operate),
+            (own, edit, Role::Deploy),
+            (other, scale, Role::Admin),
+        ] {
+            let write = update(&world, id, change);
+            let refusal = refusal(&mut world, &user, write);
+            assert_eq!(refusal.is_empty(), role >= needed, "{role:?}: {refusal}");
+        }
+    }
+}
+
+#[test]
+fn a_removed_user_writes_nothing() {
+    let mut world = world();
+    let (admin, deployer) = (
+        user(&mut world, Role::Admin),
+        user(&mut world, Role::Deploy),
+    );
+    let remove = |user: &User| Write::RemoveUser { id: user.id };
+    assert!(refusal(&mut world, &admin, remove(&admin)).contains("last administrator"));
+    assert_eq!(refusal(&mut world, &admin, remove(&deployer)), "");
+    let write = create(service("shop", "web"));
+    assert!(refusal(&mut world, &deployer, write).contains("removed"));
+}
+
+#[test]
+fn the_more_specific_grant_keeps_its_routes() {
+    let mut world = world();
+    for (name, route, is_allowed) in [
+        ("a", "www.example.com", true),
+        ("b", "www.example.com/blogs", true),
+        ("c", "www.example.com/blog/login", false),
+        ("d", "example.com", false),
+    ] {
+        let mut spec = service("shop", name);
+        let labels = &mut spec.annotations.labels;
+        labels.insert("wsw.http.route".into(), route.into());
+        assert_eq!(world.write(create(spec)).is_ok(), is_allowed, "{route}");
+    }
+    assert!(has_whole_host(&world.store, "shop", "api.example.com"));
+    assert!(!has_whole_host(&world.store, "shop", "www.example.com"));
+}
+
+#[test]
+fn certificates_and_routers_need_a_host_of_their_own() {
+    let mut world = world();
+    world.create_secret("shop_tls", "x", &[(STACK, "shop")]);
+    let labelled = |stack, labels: &[(&str, &str)]| {
+        let mut spec = service(stack, "web");
+        let labels = labels.iter().map(|&(name, it)| (name.into(), it.into()));
+        spec.annotations.labels.extend(labels);
+        spec
+    };
+    let (route, rule) = ("wsw.http.route", "traefik.http.routers.a.rule");
+    let (tls, enable) = (
+        ("wsw.http.tls", "secret:shop_tls"),
+        ("traefik.enable", "true"),
+    );
+    world.create(labelled(
+        "old",
+        &[enable, (rule, "Host(`old.example.com`)")],
+    ));
+    for (labels, grant) in [
+        (
+            &[(route, "www.example.com/blog/a"), tls][..],
+            "--host www.example.com/blog/a",
+        ),
+        (&[(route, "www.example.com"), tls], "--privileged"),
+        (&[enable, (rule, "Host(`www.example.com`)")], "--privileged"),
+        (&[(route, "*.example.com"), (tls.0, "off")], "--privileged"),
+    ] {
+        let refusal = check_services(&world.store, "shop", &[&labelled("shop", labels)]);
+        let refusal = refusal.unwrap_err().message;
+        assert!(refusal.contains(grant), "{labels:?}: {refusal}");
+    }
+}
+
+#[test]
+fn a_pattern_does_not_reach_the_names_of_others() {
+    let mut world = world();
+    grant(&mut world, "shop", &[("own", "volume:shop_x*")]);
+    let pattern = Name::new(Kind::Volume, "shop_x*");
+    assert!(world.store.may_use("shop", &pattern));
+    grant(&mut world, "shop_x", &[("own", "volume:shop_x_db")]);
+    assert!(!world.store.may_use("shop", &pattern));
+}
+
+#[test]
+fn memory_is_limited_for_the_sum_of_all_tasks() {
+    let mut world = world();
+    grant(&mut world, "shop", &[("memory", "100m")]);
+    let mut spec = service("shop", "web");
+    assert!(world.write(create(spec.clone())).is_err());
+    spec.task.resources.limits.memory_bytes = 40 << 20;
+    let id = world.create(spec);
+    let refusal = world.write(update(&world, id, scale)).unwrap_err().message;
+    assert!(
+        refusal.ends_with("wsw stack grant shop --memory 120m"),
+        "{refusal}"
+    );
+}
+
+#[test]
+fn a_name_stays_with_the_stack_that_took_it() {
+    let mut world = world();
+    let take = |stack: &str, name: &str| Write::TakeNames {
+        stack: stack.into(),
+        names: vec![Name::new(Kind::Volume, name)],
+    };
+    assert!(world.write(take("shop", "shop_*")).is_err());
+    world.write(take("shop", "shop_x_db")).unwrap();
+    grant(&mut world, "shop_x", &[]);
+    assert!(world.write(take("shop_x", "shop_x_db")).is_err());
+    assert!(world.write(take("shop", "shop_x_files")).is_err());
+    let deployer = user(&mut world, Role::Deploy);
+    let squatter = Write::CreatePayload {
+        kind: PayloadKind::Secret,
+        spec: Box::new(payload_spec("blog_key", "x", &[(STACK, "shop")])),
+    };
+    assert!(refusal(&mut world, &deployer, squatter).contains("cannot have this name"));
+}
+
+#[test]
+fn a_user_sees_nothing_of_other_stacks() {
+    let mut world = world();
+    for stack in ["shop", "blog"] {
+        world.create(service(stack, "web"));
+        world.create_secret(&format!("{stack}_key"), "x", &[(STACK, stack)]);
+    }
+    let viewer = user(&mut world, Role::View);
+    let seen = format!("{:?}", world.store.seen_by(&viewer).to_snapshot());
+    assert!(seen.contains("shop_web") && seen.contains("shop_key"));
+    assert!(!seen.contains("blog"), "{seen}");
+    assert_eq!(
+        conceal(
+            &world.store,
+            &viewer,
+            "used by service 'blog_web' and service shop_web"
+        ),
+        "used by service '(hidden)' and service shop_web"
+    );
+}

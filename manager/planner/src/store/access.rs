@@ -1,0 +1,122 @@
+//! Users, the grants of stacks, and the owners of names.
+
+use super::{ChangeSet, Store};
+use imbl::OrdMap;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use wsw_api::access::{Access, Grant, Grants, Kind, Name, User, stack_of};
+use wsw_api::error::{Error, Result};
+use wsw_api::id::UserId;
+use wsw_api::payload::PayloadKind;
+use wsw_api::time::Time;
+
+impl Store {
+    pub fn users(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
+        self.users.values()
+    }
+
+    pub fn user(&self, id: &UserId) -> Option<&Arc<User>> {
+        self.users.get(id)
+    }
+
+    /// Returns the user of a certificate, unless it is gone or has expired.
+    pub fn current_user(&self, id: &UserId, now: Time) -> Result<Arc<User>> {
+        match self.user(id) {
+            None => Err(Error::unauthenticated(
+                "the user of this certificate was removed, or has a newer one",
+            )),
+            Some(user) if user.has_expired(now) => Err(Error::unauthenticated(format!(
+                "user {} has expired",
+                user.name
+            ))),
+            Some(user) => Ok(user.clone()),
+        }
+    }
+
+    pub fn user_by_name(&self, name: &str) -> Option<&Arc<User>> {
+        self.users().find(|user| user.name == name)
+    }
+
+    /// Settings for users; none until an administrator has set any.
+    pub fn access(&self) -> Option<&Arc<Access>> {
+        self.access.as_ref()
+    }
+
+    /// Grants by the names of their stacks.
+    pub fn grants(&self) -> &OrdMap<String, Arc<Grants>> {
+        &self.grants
+    }
+
+    /// Returns the stack if it has a record of grants, even an empty one.
+    pub fn guarded<'a>(&self, stack: Option<&'a str>) -> Option<&'a str> {
+        stack.filter(|stack| self.grants.contains_key(*stack))
+    }
+
+    pub fn is_granted(&self, stack: &str, wanted: &Grant) -> bool {
+        let mut own = self.grants.get(stack).into_iter().flat_map(|it| it.iter());
+        own.any(|grant| grant.covers(wanted))
+    }
+
+    /// Stacks of volumes, stores and images.
+    pub fn owners(&self) -> &OrdMap<Name, String> {
+        &self.owners
+    }
+
+    /// Returns the stack of the object with this name.
+    pub fn owner(&self, name: &Name) -> Option<&str> {
+        let payload = |kind| Some(&self.payload_by_name(kind, &name.name)?.spec.annotations);
+        let annotations = match name.kind {
+            Kind::Service => &self.service_by_name(&name.name)?.spec.annotations,
+            Kind::Network => &self.network_by_name(&name.name)?.spec.annotations,
+            Kind::Secret => payload(PayloadKind::Secret)?,
+            Kind::Config => payload(PayloadKind::Config)?,
+            Kind::Volume | Kind::Store | Kind::Image => return self.recorded_owner(name),
+            Kind::Any | Kind::Alias => return None,
+        };
+        stack_of(&annotations.labels)
+    }
+
+    /// Finds the record of the name itself, or else that of the longest pattern.
+    fn recorded_owner(&self, name: &Name) -> Option<&str> {
+        let stems = (0..=name.stem().len())
+            .rev()
+            .filter(|_| !self.owners.is_empty());
+        let patterns = stems.filter_map(|end| name.name.get(..end));
+        let patterns = patterns.map(|stem| Name::new(name.kind, format!("{stem}*")));
+        let mut keys = std::iter::once(name.clone()).chain(patterns);
+        keys.find_map(|key| self.owners.get(&key).map(String::as_str))
+    }
+
+    /// True if the object is the stack's own, or shared with it. A pattern is its own only with all its names.
+    pub fn may_use(&self, stack: &str, name: &Name) -> bool {
+        let is_foreign = |(other, owner): (&Name, &String)| owner != stack && name.covers(other);
+        let is_whole = || !name.is_pattern() || !self.owners.iter().any(is_foreign);
+        (self.owner(name) == Some(stack) && is_whole())
+            || self.is_granted(stack, &Grant::Share(name.clone()))
+    }
+
+    /// Names of all stacks that have grants or services.
+    pub fn stacks(&self) -> BTreeSet<&str> {
+        let labels = self.services().map(|it| &it.spec.annotations.labels);
+        let guarded = self.grants.keys().map(String::as_str);
+        labels.filter_map(stack_of).chain(guarded).collect()
+    }
+
+    pub(super) fn set_grants(
+        &mut self,
+        stack: &str,
+        grants: Option<&Arc<Grants>>,
+        touched: &mut ChangeSet,
+    ) {
+        // Routes depend on what is shared.
+        touched.cluster = true;
+        match grants {
+            Some(grants) => drop(self.grants.insert(stack.to_owned(), grants.clone())),
+            None => {
+                self.grants.remove(stack);
+                let others = self.owners.clone().into_iter();
+                self.owners = others.filter(|(_, owner)| owner != stack).collect();
+            }
+        }
+    }
+}
