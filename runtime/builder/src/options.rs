@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use wsw_api::access::BuildRules;
 use wsw_api::spec::{Resources, Ulimit};
 
 /// One build.
@@ -43,6 +44,9 @@ pub struct Options {
     pub makes_volumes: bool,
     /// Further contexts, which replace the images and stages with their names.
     pub contexts: BTreeMap<String, NamedContext>,
+    /// Set for the build of a user. It has a cache of its stack's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rules: Option<BuildRules>,
 }
 
 /// Value of `--build-context`.

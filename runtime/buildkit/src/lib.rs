@@ -33,7 +33,7 @@ mod steps;
 mod tests;
 mod transfer;
 
-pub use local::{LocalBuilder, StoredImages};
+pub use local::{BuildGuard, LocalBuilder, StoredImages};
 pub use server::Server;
 
 use async_trait::async_trait;

@@ -10,8 +10,8 @@ use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_builder::git::Repository;
 use wsw_builder::{
-    Build, BuildDirectory, Builder, BuiltFiles, BuiltImage, Client, Error, ProgressSender, Prune,
-    Record,
+    Build, BuildDirectory, Builder, BuiltFiles, BuiltImage, Client, Error, Options, ProgressSender,
+    Prune, Record,
 };
 
 /// Builder of this node, with what clients ask about the node.
@@ -22,6 +22,32 @@ pub struct LocalBuilder {
     /// Returns the node's address in its network for containers, once that exists.
     pub host_gateway: Box<dyn Fn() -> Option<IpAddr> + Send + Sync>,
     pub images: Box<dyn StoredImages>,
+    /// Set for a builder that serves one user, who has no access to the records of the cache.
+    pub guard: Option<Box<dyn BuildGuard>>,
+}
+
+/// Decides about the builds of a user.
+#[async_trait]
+pub trait BuildGuard: Send + Sync {
+    /// Adds the user's limits to a build, or refuses it.
+    async fn confine(&self, options: &mut Options) -> wsw_api::Result<()>;
+}
+
+impl LocalBuilder {
+    async fn confined(&self, mut build: Build) -> Result<Build, Error> {
+        if let Some(guard) = &self.guard {
+            let confined = guard.confine(&mut build.options).await;
+            confined.map_err(|error| Error::Failed(error.message))?;
+        }
+        Ok(build)
+    }
+
+    fn require_admin(&self) -> Result<(), Error> {
+        match self.guard {
+            Some(_) => Err(Error::Failed("the build cache needs the role admin".into())),
+            None => Ok(()),
+        }
+    }
 }
 
 /// The images of this node.
@@ -65,11 +91,12 @@ impl ImageBuilder for LocalBuilder {
 
     async fn check_out(
         &self,
-        repository: Repository,
+        mut repository: Repository,
         keeps_git_directory: bool,
         client: Arc<dyn Client>,
         directory: &Path,
     ) -> Result<PathBuf, Error> {
+        repository.is_https_only = self.guard.is_some();
         let loading = self
             .builder
             .check_out(repository, keeps_git_directory, &client, directory);
@@ -82,6 +109,7 @@ impl ImageBuilder for LocalBuilder {
         client: Arc<dyn Client>,
         progress: ProgressSender,
     ) -> Result<BuiltImage, Error> {
+        let build = self.confined(build).await?;
         self.builder.build(build, client, progress).await
     }
 
@@ -91,6 +119,7 @@ impl ImageBuilder for LocalBuilder {
         client: Arc<dyn Client>,
         progress: ProgressSender,
     ) -> Result<Files, Error> {
+        let build = self.confined(build).await?;
         let built = self.builder.build_files(build, client, progress).await?;
         Ok(Box::new(MountedFiles(built)))
     }
@@ -108,10 +137,12 @@ impl ImageBuilder for LocalBuilder {
     }
 
     async fn records(&self) -> Result<Vec<Record>, Error> {
+        self.require_admin()?;
         self.builder.records().await
     }
 
     async fn prune(&self, prune: Prune) -> Result<Vec<Record>, Error> {
+        self.require_admin()?;
         self.builder.prune(prune).await
     }
 }

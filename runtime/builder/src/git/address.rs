@@ -29,6 +29,8 @@ pub struct Repository {
     pub reference: String,
     /// Directory below the top one; empty for all files.
     pub directory: String,
+    /// Set for a user's build. Git runs in the node's network, where plain HTTP would reach local programs.
+    pub is_https_only: bool,
 }
 
 /// User and password of an address, or a token.
@@ -133,6 +135,7 @@ impl Repository {
             login,
             reference: reference.to_owned(),
             directory: directory.trim_start_matches('/').to_owned(),
+            is_https_only: false,
         })
     }
 

@@ -14,6 +14,7 @@ mod agent;
 mod copy;
 mod mounts;
 mod repository;
+mod rules;
 mod run;
 pub(crate) mod settings;
 mod sources;
@@ -301,7 +302,7 @@ impl Session {
     /// First state of a stage, or the files that a copy comes from.
     async fn base(&mut self, base: &Base, platform: &Platform) -> Result<State, Error> {
         match base {
-            Base::Scratch | Base::Directory(_) => Ok(State::scratch(platform)),
+            Base::Scratch | Base::Directory(_) => Ok(self.of_stack(State::scratch(platform))),
             Base::Stage(number) => self
                 .stages
                 .get(number)
@@ -312,9 +313,10 @@ impl Session {
                 if let Some(known) = self.images.get(&key) {
                     return Ok(known.clone());
                 }
+                self.check_image(name)?;
                 let pull = self.build.options.pull;
                 let found = self.host.base(name, platform, pull, &self.client).await?;
-                let state = State::of_image(found)?;
+                let state = self.of_stack(State::of_image(found)?);
                 self.keep_base(name, &state).await?;
                 self.images.insert(key, state.clone());
                 Ok(state)

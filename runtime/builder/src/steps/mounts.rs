@@ -220,7 +220,7 @@ impl Session {
 
     /// Identifies a cache. One that begins with another owner, mode or content is another one.
     async fn cache_id(&mut self, mount: &Mount) -> Result<String, Error> {
-        let mut id = mount.id.clone();
+        let mut id = self.cache_prefix() + &mount.id;
         for (name, value) in [("uid", mount.uid), ("gid", mount.gid), ("mode", mount.mode)] {
             id.extend(value.map(|value| format!(",{name}={value}")));
         }

@@ -38,7 +38,8 @@ impl Commit {
 impl Session {
     /// Finds the commit of a repository, without its files.
     pub(super) async fn repository(&self, address: &str, copy: &Copy) -> Result<Input, Error> {
-        let repository = Repository::parse(address)?;
+        let mut repository = Repository::parse(address)?;
+        repository.is_https_only = self.build.options.rules.is_some();
         let repository = git::with_login(repository, &*self.client).await;
         let id = self.host.commit(&repository).await?;
         check(&copy.checksum, &id)?;

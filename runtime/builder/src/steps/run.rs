@@ -69,6 +69,7 @@ impl Session {
         instruction: &Instruction,
         run: &Run,
     ) -> Result<bool, Error> {
+        self.check_network(self.network(run))?;
         let line = CommandLine::new(run, &state.config.shell());
         let arguments: Vec<String> = state.arguments.iter().map(assignment).collect();
         let mut text = "RUN ".to_owned();

@@ -104,6 +104,7 @@ impl Session {
 
     /// Downloads a source of `ADD`.
     pub(super) async fn download(&self, url: &str, checksum: &str) -> Result<Input, Error> {
+        self.check_download(url)?;
         let path = url.split(['?', '#']).next().unwrap_or(url);
         let rest = path.split_once("://").map_or(path, |(_, rest)| rest);
         let path = rest.split_once('/').map_or("", |(_, path)| path);
