@@ -55,7 +55,7 @@ impl Shipper {
         driver: LogDriver,
         origin: Origin,
     ) -> io::Result<()> {
-        if self.state.lock().tasks.contains(&task) {
+        if self.state.lock().tasks.contains_key(&task) {
             return Ok(());
         }
         let shipper = self.clone();
@@ -67,6 +67,30 @@ impl Shipper {
         added.await?
     }
 
+    /// Gives a log another receiver, or none. A new one gets all lines that the files have.
+    pub async fn replace(
+        self: &Arc<Self>,
+        task: TaskId,
+        driver: Option<LogDriver>,
+        origin: Origin,
+    ) -> io::Result<()> {
+        let wanted = wsw_api::log::driver(driver.as_ref())
+            .ok()
+            .and_then(|it| it.receiver);
+        if self.state.lock().tasks.get(&task) == wanted.as_ref() {
+            return Ok(());
+        }
+        self.state.lock().cancelled.insert(task);
+        while self.state.lock().tasks.contains_key(&task) {
+            tokio::time::sleep(sender::POLL_INTERVAL).await;
+        }
+        self.state.lock().cancelled.remove(&task);
+        match driver {
+            Some(driver) => self.add(task, driver, origin).await,
+            None => Ok(()),
+        }
+    }
+
     /// Returns a text for each receiver that gets no lines at the moment.
     pub fn problems(&self) -> Vec<String> {
         self.state.lock().problems.values().cloned().collect()
@@ -74,9 +98,10 @@ impl Shipper {
 
     fn start(&self, shipment: Shipment) {
         let (mut state, receiver) = (self.state.lock(), shipment.receiver.clone());
-        if !state.tasks.insert(shipment.task) {
+        if state.tasks.contains_key(&shipment.task) {
             return;
         }
+        state.tasks.insert(shipment.task, receiver.clone());
         if !state.new.contains_key(&receiver) {
             tokio::spawn(
                 Sender::new(self.state.clone(), self.hostname.clone(), receiver.clone()).run(),

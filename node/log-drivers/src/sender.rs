@@ -15,7 +15,7 @@ use wsw_api::log::Receiver;
 use wsw_api::{TaskId, Time};
 
 /// Pause after a round without lines.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Pause before a new connection.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Time for which a connection has to stay intact after a batch that the receiver does not
@@ -44,7 +44,9 @@ struct Pending {
 /// What the senders share with those who give them work.
 #[derive(Debug, Default)]
 pub(crate) struct State {
-    pub tasks: BTreeSet<TaskId>,
+    pub tasks: BTreeMap<TaskId, Receiver>,
+    /// Tasks whose receiver is being replaced.
+    pub cancelled: BTreeSet<TaskId>,
     /// For each running sender, the shipments that it has not taken yet.
     pub new: BTreeMap<Receiver, Vec<Shipment>>,
     pub problems: BTreeMap<Receiver, String>,
@@ -155,6 +157,10 @@ impl Sender {
         if self.confirmed_at.elapsed() >= CONFIRMATION_DELAY {
             self.confirmed_at = Instant::now();
             self.confirm();
+        }
+        let cancelled = self.state.lock().cancelled.clone();
+        if !cancelled.is_empty() {
+            self.end(|it| cancelled.contains(&it.task));
         }
         if self.expired_at.elapsed() >= EXPIRY_INTERVAL {
             self.expired_at = Instant::now();

@@ -32,6 +32,12 @@ pub fn log_path(directory: &Path, task: TaskId) -> PathBuf {
     directory.join(format!("{task}.log"))
 }
 
+/// True for a file of the audit log, which stays when its node leaves the swarm.
+pub fn is_of_audit(name: &OsStr) -> bool {
+    let name = name.to_string_lossy();
+    (wsw_api::access::AUDIT_LOGS.iter()).any(|id| name.starts_with(&format!("{id}.")))
+}
+
 /// Returns the directories that may contain logs.
 pub fn directories(directory: &Path) -> Vec<PathBuf> {
     let mut all = vec![directory.to_owned()];

@@ -16,6 +16,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::io;
 use std::sync::Arc;
+use wsw_api::access::AUDIT_LOGS;
 use wsw_api::log::{Line, Query};
 use wsw_api::log_stream::LogSelector;
 use wsw_api::{Error, Result, ServiceId, TaskId, Time};
@@ -85,7 +86,7 @@ impl Reader {
                 .board
                 .get(id)
                 .is_none_or(|row| !row.status.state.is_live()),
-            LogSelector::Service(_) | LogSelector::Access(_) => false,
+            LogSelector::Service(_) | LogSelector::Access(_) | LogSelector::Audit => false,
         }
     }
 
@@ -105,6 +106,8 @@ impl Reader {
 
     fn selected_tasks(&self) -> Vec<(TaskId, TaskInfo)> {
         let board = &self.readers.board;
+        let (service, exited) = (ServiceId::default(), false);
+        let without_task = |id| (id, TaskInfo { service, exited });
         match self.selector {
             LogSelector::Task(id) => board
                 .get(id)
@@ -119,10 +122,8 @@ impl Reader {
                 })
                 .into_iter()
                 .collect(),
-            LogSelector::Access(id) => {
-                let (service, exited) = (ServiceId::default(), false);
-                vec![(id, TaskInfo { service, exited })]
-            }
+            LogSelector::Access(id) => vec![without_task(id)],
+            LogSelector::Audit => AUDIT_LOGS.map(without_task).into(),
             LogSelector::Service(service) => board
                 .of_service(service)
                 .into_iter()

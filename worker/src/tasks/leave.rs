@@ -78,7 +78,8 @@ impl Tasks {
         let (assignments, logs) = (self.disk.directory().to_owned(), self.context.logs.clone());
         drop(self);
         let removal = tokio::task::spawn_blocking(move || {
-            let is_kept = |name: &OsStr| standalone::store::owns_log(&logs, name);
+            let is_kept =
+                |name: &OsStr| standalone::store::owns_log(&logs, name) || paths::is_of_audit(name);
             remove_dir_all(&assignments).and_then(|()| paths::remove_all(&logs, is_kept))
         });
         match removal.await {

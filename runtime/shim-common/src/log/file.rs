@@ -63,6 +63,21 @@ impl LogFile {
         self.cause.get_or_insert(error);
     }
 
+    /// Appends whole records whose writer has to know of a failure. With `is_synced` they survive a power cut.
+    pub fn append_checked(&mut self, mut records: &[u8], is_synced: bool) -> io::Result<()> {
+        let written = self
+            .try_append(&mut records)
+            .and_then(|()| match is_synced {
+                true => self.current()?.0.sync_data(),
+                false => Ok(()),
+            });
+        if written.is_err() {
+            self.close();
+            self.add_lost(1);
+        }
+        written
+    }
+
     /// Counts lost records; the log reports them before its next record.
     pub const fn add_lost(&mut self, records: u64) {
         self.lost += records;

@@ -9,27 +9,10 @@ use oci_spec::runtime::{
 };
 use std::collections::HashMap;
 use std::path::PathBuf;
-use wsw_api::confine::{ALL, CAPABILITIES, Confinement, Ulimit};
+use wsw_api::confine::{ALL, CAPABILITIES, Confinement, DEFAULT_CAPABILITIES, Ulimit};
 use wsw_api::runtime::{Error, Result};
 use wsw_shim_common::search_path;
 
-/// Docker's default capabilities.
-pub(crate) const DEFAULT: [&str; 14] = [
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FSETID",
-    "CAP_FOWNER",
-    "CAP_MKNOD",
-    "CAP_NET_RAW",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETFCAP",
-    "CAP_SETPCAP",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_SYS_CHROOT",
-    "CAP_KILL",
-    "CAP_AUDIT_WRITE",
-];
 /// Path of the init binary in a container.
 pub(crate) const INIT: &str = "/sbin/docker-init";
 /// Binaries equivalent to Docker's init. Static ones, because an image need not contain a C
@@ -74,7 +57,7 @@ fn select_capabilities<'a>(asked: &'a Confinement, all: &[&'a str]) -> Vec<&'a s
     } else if has(drop, ALL) {
         added.collect()
     } else {
-        DEFAULT
+        DEFAULT_CAPABILITIES
             .into_iter()
             .filter(|name| !has(drop, name))
             .chain(added)
@@ -158,7 +141,7 @@ mod tests {
                 .map(str::to_owned)
                 .collect::<Vec<_>>()
         };
-        assert_eq!(of(&[], &[]), DEFAULT);
+        assert_eq!(of(&[], &[]), DEFAULT_CAPABILITIES);
         assert_eq!(of(&["CAP_CHOWN"], &["ALL"]), ["CAP_CHOWN"]);
         assert!(of(&[], &["ALL"]).is_empty());
         assert_eq!(
@@ -167,7 +150,7 @@ mod tests {
         );
         assert_eq!(
             of(&["CAP_NET_ADMIN", "CAP_KILL"], &["CAP_CHOWN"]).len(),
-            DEFAULT.len()
+            DEFAULT_CAPABILITIES.len()
         );
     }
 
