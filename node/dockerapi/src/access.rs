@@ -1,10 +1,12 @@
 //! Clients of the API, and the routes that each may use.
 //!
 //! Invariant: the decision is made on the route that will be served, never on the text of a path. A
-//! new route is for operators only until it is listed here.
+//! new route is closed to tools and nodes until it is listed here.
 
 use http::Method;
 use tokio_util::sync::CancellationToken;
+use wsw_api::Error;
+use wsw_api::id::UserId;
 use wsw_api::peer_api::Purpose;
 
 /// Origin of a request.
@@ -14,6 +16,10 @@ pub enum Client {
     Operator,
     /// The socket for tools.
     Tool,
+    /// The port for users. The rule of each route decides.
+    User(UserId),
+    /// The same port, with the reason why the client is no user.
+    Guest(Error),
     /// Another node. The token is cancelled when the connection to it ends.
     Peer(Purpose, CancellationToken),
 }
@@ -81,7 +87,7 @@ impl Client {
         let reads = matches!(*method, Method::GET | Method::HEAD);
         let reads_swarm = reads && (OF_SWARM.contains(&pattern) || pattern == EVENTS);
         match self {
-            Self::Operator => true,
+            Self::Operator | Self::User(_) | Self::Guest(_) => true,
             Self::Tool => reads_swarm || (reads && OF_NODE.contains(&pattern)),
             Self::Peer(Purpose::Discovery, _) => reads_swarm,
             Self::Peer(Purpose::Task(_), _) => OF_TASKS.contains(&pattern),

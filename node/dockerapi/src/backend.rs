@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use wsw_api::control::{InitSpec, Rotation, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::event::{Event, Kind};
+use wsw_api::id::UserId;
 use wsw_api::log_stream::LogSelector;
 use wsw_api::metrics::Format;
 use wsw_api::network::Bridge;
@@ -26,6 +27,7 @@ use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Availability, ClusterSpec, Platform};
 use wsw_api::usage::{NodeUsage, Usage};
 use wsw_api::{ClusterId, LocalTask, NodeId, Result, TaskId, Time, log};
+use wsw_engine_types::access::AuditRecord;
 use wsw_planner::Store;
 
 pub use crate::buildkit::{Body, Buildkit, RawStream, Request, Response};
@@ -181,6 +183,10 @@ pub trait Backend:
     async fn view(&self) -> Result<Store>;
     /// Returns this node's copy of the cluster's state, which may be stale. Needs no leader.
     async fn known(&self) -> Result<Store>;
+    /// Returns the same copy without asking or waiting for anything; none on a node that is no manager.
+    fn local_state(&self) -> Option<Store>;
+    /// Adds a line to a manager's audit log. With `is_synced` it survives a power cut.
+    async fn audit(&self, log: TaskId, record: AuditRecord, is_synced: bool) -> Result<()>;
     /// Watches the index of the last change that this node has applied to its copy of the cluster's
     /// state. Only managers have one.
     fn applied(&self) -> Result<watch::Receiver<u64>>;
@@ -230,8 +236,8 @@ pub trait Backend:
     fn network_options(&self, driver: &str) -> wsw_engine_types::Map;
     /// Returns the node's own network for containers, once it exists.
     fn bridge(&self) -> Option<Bridge>;
-    /// Returns the server for BuildKit's protocol.
-    async fn buildkit(&self) -> Result<Arc<dyn Buildkit>>;
+    /// Returns the server for BuildKit's protocol. A user that is no administrator has its own.
+    async fn buildkit(&self, user: Option<UserId>) -> Result<Arc<dyn Buildkit>>;
     /// Sends a signal to a task. If the task exits, its service treats that as an exit of its own
     /// and applies the restart policy.
     async fn task_kill(&self, id: TaskId, signal: u32) -> Result<()>;

@@ -4,6 +4,7 @@
 //! routes.
 
 use crate::access::Client;
+use crate::audit::Trail;
 use crate::backend::Backend;
 use crate::error::ApiError;
 use crate::filters::Filters;
@@ -18,6 +19,10 @@ use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
+use wsw_api::access::User;
+use wsw_api::control::Write;
+use wsw_api::entry::Outcome;
+use wsw_api::standalone::LocalNetwork;
 use wsw_api::{TaskId, Time};
 use wsw_planner::Store;
 
@@ -30,6 +35,9 @@ pub struct Call {
     /// Picture of the cluster that live views share.
     pub picture: Arc<Feed>,
     pub client: Client,
+    /// The user of the client, once the request is admitted.
+    pub user: Option<Arc<User>>,
+    pub trail: Arc<Trail>,
     /// The task that the name stands for, if the router knows it: a container is not looked up then.
     pub task: Option<TaskId>,
     pub version: ApiVersion,
@@ -119,7 +127,19 @@ const READ: &str = "wsw-read";
 const STALE: &str = "stale";
 
 impl Call {
-    /// Returns the cluster's state for a response. Fails without a leader, unless the client
+    /// Returns the user, if it may see only some stacks.
+    pub fn restricted(&self) -> Option<&User> {
+        self.user.as_deref().filter(|user| !user.is_admin())
+    }
+
+    fn seen(&self, whole: Store) -> Store {
+        match self.restricted() {
+            Some(user) => whole.seen_by(user),
+            None => whole,
+        }
+    }
+
+    /// Returns the client's part of the cluster's state, for a response. Fails without a leader, unless the client
     /// accepts a stale state.
     pub async fn view(&self) -> Result<Store, ApiError> {
         let read = if self.takes_stale()? {
@@ -127,7 +147,37 @@ impl Call {
         } else {
             self.backend.view().await
         };
-        Ok(read?)
+        Ok(self.seen(read?))
+    }
+
+    /// Returns the same part of this node's copy, which may be stale.
+    pub async fn known(&self) -> wsw_api::Result<Store> {
+        Ok(self.seen(self.backend.known().await?))
+    }
+
+    /// Returns the networks of this node that the client may see.
+    pub fn local_networks(&self) -> Vec<LocalNetwork> {
+        match self.restricted() {
+            Some(_) => Vec::new(),
+            None => self.backend.local_networks(),
+        }
+    }
+
+    /// Adds the user to a write, so that the planner decides whether it may make it.
+    pub fn as_user(&self, write: Write) -> Write {
+        match &self.user {
+            None => write,
+            Some(user) => Write::AsUser {
+                user: user.id,
+                write: Box::new(write),
+            },
+        }
+    }
+
+    /// Makes a write as the client, after the request's line in the audit log.
+    pub async fn write(&self, write: Write) -> wsw_api::Result<Outcome> {
+        self.trail.begin().await?;
+        self.backend.write(self.as_user(write)).await
     }
 
     /// Returns true when the client accepts a stale state.

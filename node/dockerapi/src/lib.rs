@@ -7,12 +7,13 @@
 //! Never: decides anything; every request goes through `Backend`, which the daemon implements.
 //!
 //! ```text
-//! server ─> router (table) ─> routes/* ──> Backend (the daemon)
-//!               │                │ ▲
-//!           negotiate      convert/* ── engine-types   (Docker's JSON)
+//! server ─> router (table) ─> guard ─> routes/* ──> Backend (the daemon)
+//!               │               │        │ ▲
+//!           negotiate         audit  convert/* ── engine-types   (Docker's JSON)
 //! ```
 
 mod access;
+mod audit;
 pub mod backend;
 mod buildkit;
 mod call;
@@ -24,6 +25,7 @@ mod exec_store;
 mod file_store;
 mod filters;
 mod forward;
+mod guard;
 pub mod image_store;
 mod metrics_server;
 mod names;
@@ -36,11 +38,13 @@ mod resolve;
 mod route_table;
 mod router;
 mod routes;
+mod rule;
 mod server;
 mod signals;
 mod stdcopy;
 mod stream_limit;
 mod time;
+mod user_server;
 pub mod volume_store;
 
 pub use backend::Backend;
@@ -53,5 +57,9 @@ pub use convert::predefined::bridge_id as default_bridge_id;
 pub use convert::task::container_id;
 pub use metrics_server::serve_metrics;
 pub use negotiate::{ApiVersion, NEWEST, OLDEST};
+pub use route_table::rules;
 pub use router::{discovery_router, router};
+pub use routes::ownership::admit_build;
+pub use rule::{Rule, Scope};
 pub use server::{PeerServer, serve};
+pub use user_server::serve_users;

@@ -1,23 +1,26 @@
 //! Routes: a flat table of Docker's API.
 //!
-//! Owns: the served routes, and the known but missing ones (501 with the reason). The matcher is our
+//! Owns: the served routes with the role that each needs, and the known but missing ones (501 with the reason). The matcher is our
 //! own, because an image's name in the middle of a path may contain slashes.
 
 use crate::call::Call;
 use crate::error::Answer;
 use crate::routes::{
-    archive, attach, build, build_cache, buildkit, cluster_volumes, connect, connections,
-    containers, control, create, diagnosis, disk_usage, events, exec, gateway, images, keyvalue,
-    layers, logs, monitoring, networks, nodes, overview, payloads, picture, plugins, problems,
-    releases, remove, services, stats, swarm, system, tasks, top, transfers, usage,
-    volume_transfers, volumes, wait,
+    archive, attach, audit, build, build_cache, buildkit, cluster_volumes, connect, connections,
+    containers, control, create, diagnosis, disk_usage, events, exec, gateway, grants, images,
+    keyvalue, layers, login, logs, monitoring, networks, nodes, overview, payloads, picture,
+    plugins, problems, releases, remove, services, stats, swarm, system, tasks, top, transfers,
+    usage, users, volume_transfers, volumes, wait,
 };
+use crate::rule::{Rule, Scope};
 use futures_util::future::BoxFuture;
 use http::Method;
+use std::borrow::Cow;
+use wsw_api::access::Role;
 use wsw_api::payload::PayloadKind::{Config, Secret};
 use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 
-type Handler = fn(Call) -> BoxFuture<'static, Answer>;
+pub(crate) type Handler = fn(Call) -> BoxFuture<'static, Answer>;
 
 pub(crate) enum Action {
     Serve(Handler),
@@ -28,24 +31,47 @@ pub(crate) enum Action {
 }
 
 pub(crate) struct Route {
-    method: Method,
+    pub method: Method,
     /// `{}` stands for one segment of the path, `{*}` for one or more.
     pub pattern: &'static str,
+    pub rule: Rule,
     pub action: Action,
 }
 
-/// Builds the table. A handler for several kinds of objects is followed by the kind of the route.
+impl Route {
+    /// Returns its name in refusals and in the audit log.
+    pub fn name(&self) -> Cow<'static, str> {
+        let request = || format!("{} {}", self.method, self.pattern).into();
+        self.rule.action.map_or_else(request, Cow::Borrowed)
+    }
+}
+
+/// Builds a [`Rule`] from `(ROLE in SCOPE, "name in the audit log")`, whose last two parts are optional.
+macro_rules! rule {
+    ($role:ident $(in $scope:ident)? $(, $action:literal)?) => {
+        Rule { role: rule!(@role $role), scope: rule!(@scope $($scope)?), action: rule!(@action $($action)?) }
+    };
+    (@role Anyone) => { None };
+    (@role $role:ident) => { Some(Role::$role) };
+    (@scope) => { Scope::Swarm };
+    (@scope $scope:ident) => { Scope::$scope };
+    (@action) => { None };
+    (@action $action:literal) => { Some($action) };
+}
+
+/// Builds the table, in which a row without a rule does not compile. A handler for several kinds of objects is followed by the kind of the route.
 /// A table may begin with the [`Part`] that all its routes need.
 macro_rules! table {
-    ($part:ident: $($method:ident $pattern:literal => $handler:path $(, $kind:path)?;)*) => {
+    ($part:ident: $($method:ident $pattern:literal $rule:tt => $handler:path $(, $kind:path)?;)*) => {
         &[$(Route {
             method: Method::$method,
             pattern: $pattern,
+            rule: rule! $rule,
             action: if IS_WORKER_ONLY { Action::Absent(Part::$part) } else { table!(@ $handler $(, $kind)?) },
         },)*]
     };
-    ($($method:ident $pattern:literal => $($handler:path)? $(, $kind:path)? $([$missing:expr])?;)*) => {
-        &[$(Route { method: Method::$method, pattern: $pattern, action: table!(@ $($handler)? $(, $kind)? $([$missing])?) },)*]
+    ($($method:ident $pattern:literal $rule:tt => $($handler:path)? $(, $kind:path)? $([$missing:expr])?;)*) => {
+        &[$(Route { method: Method::$method, pattern: $pattern, rule: rule! $rule, action: table!(@ $($handler)? $(, $kind)? $([$missing])?) },)*]
     };
     (@ $handler:path) => { Action::Serve(|call| Box::pin($handler(call))) };
     (@ $handler:path, $kind:path) => { Action::Serve(|call| Box::pin($handler(call, $kind))) };
@@ -56,190 +82,211 @@ const SEARCH: &str = "registries have no search of their own; Docker Hub has a w
 const PLUGINS: &str = "plugins are only installed; remove one to install another version";
 
 static ROUTES: &[Route] = table! {
-    GET "/_ping" => system::ping;
-    HEAD "/_ping" => system::ping;
-    GET "/version" => system::version;
-    GET "/info" => system::info;
-    GET "/events" => events::stream;
-    GET "/system/df" => disk_usage::show;
-    POST "/auth" => transfers::login;
+    GET "/_ping" (Anyone) => system::ping;
+    HEAD "/_ping" (Anyone) => system::ping;
+    GET "/version" (View) => system::version;
+    GET "/info" (View in Filtered) => system::info;
+    GET "/events" (View in Filtered) => events::stream;
+    GET "/system/df" (Admin) => disk_usage::show;
+    POST "/auth" (Deploy) => transfers::login;
 
-    GET "/metrics" => monitoring::metrics;
-    GET "/healthz" => monitoring::health;
-    HEAD "/healthz" => monitoring::health;
-    GET "/readyz" => monitoring::readiness;
-    HEAD "/readyz" => monitoring::readiness;
+    GET "/metrics" (Admin) => monitoring::metrics;
+    GET "/healthz" (View) => monitoring::health;
+    HEAD "/healthz" (View) => monitoring::health;
+    GET "/readyz" (View) => monitoring::readiness;
+    HEAD "/readyz" (View) => monitoring::readiness;
 
-    POST "/swarm/join" => swarm::join;
-    POST "/swarm/leave" => swarm::leave;
+    POST "/swarm/join" (Admin, "swarm join") => swarm::join;
+    POST "/swarm/leave" (Admin, "swarm leave") => swarm::leave;
 
-    GET "/images/json" => images::list;
-    GET "/images/{*}/json" => images::inspect;
-    POST "/images/load" => transfers::load;
-    DELETE "/images/{*}" => images::remove;
-    GET "/distribution/{*}/json" => transfers::distribution;
-    POST "/images/create" => transfers::create;
-    GET "/images/search" => [SEARCH];
-    GET "/images/get" => transfers::save_all;
-    GET "/images/{*}/get" => transfers::save;
-    GET "/images/{*}/history" => images::history;
-    GET "/images/{*}/attestations" => ["attestations are not kept"];
-    POST "/images/{*}/push" => transfers::push;
-    POST "/images/{*}/tag" => images::tag;
-    POST "/images/prune" => images::prune;
-    POST "/commit" => layers::commit;
-    POST "/build/prune" => build_cache::prune;
+    GET "/images/json" (View in Filtered) => images::list;
+    GET "/images/{*}/json" (Deploy in Image) => images::inspect;
+    POST "/images/load" (Admin, "image load") => transfers::load;
+    DELETE "/images/{*}" (Deploy in OwnImage, "image remove") => images::remove;
+    GET "/distribution/{*}/json" (Deploy in Image) => transfers::distribution;
+    POST "/images/create" (Admin, "image pull") => transfers::create;
+    GET "/images/search" (Admin) => [SEARCH];
+    GET "/images/get" (Admin, "image save") => transfers::save_all;
+    GET "/images/{*}/get" (Deploy in OwnImage, "image save") => transfers::save;
+    GET "/images/{*}/history" (Deploy in Image) => images::history;
+    GET "/images/{*}/attestations" (Admin) => ["attestations are not kept"];
+    POST "/images/{*}/push" (Deploy in OwnImage, "image push") => transfers::push;
+    POST "/images/{*}/tag" (Deploy in Image, "image tag") => images::tag;
+    POST "/images/prune" (Admin, "image prune") => images::prune;
+    POST "/commit" (Admin, "container commit") => layers::commit;
+    POST "/build/prune" (Admin, "builder prune") => build_cache::prune;
 
-    GET "/containers/json" => containers::list;
-    GET "/containers/{}/json" => containers::inspect;
-    GET "/containers/{}/logs" => logs::container;
-    POST "/containers/create" => create::create;
-    POST "/containers/prune" => remove::prune;
-    POST "/containers/{}/start" => control::start;
-    POST "/containers/{}/stop" => control::stop;
-    POST "/containers/{}/restart" => control::restart;
-    POST "/containers/{}/kill" => control::kill;
-    POST "/containers/{}/pause" => control::pause;
-    POST "/containers/{}/unpause" => control::unpause;
-    POST "/containers/{}/rename" => create::rename;
-    POST "/containers/{}/update" => create::update;
-    POST "/containers/{}/wait" => wait::wait;
-    DELETE "/containers/{}" => remove::remove;
-    POST "/containers/{}/attach" => attach::attach;
-    GET "/containers/{}/attach/ws" => attach::over_websocket;
-    POST "/containers/{}/resize" => attach::resize;
-    POST "/containers/{}/exec" => exec::create;
-    POST "/exec/{}/start" => exec::start;
-    POST "/exec/{}/resize" => exec::resize;
-    GET "/exec/{}/json" => exec::inspect;
-    GET "/containers/{}/top" => top::top;
-    GET "/containers/{}/stats" => stats::stats;
-    GET "/containers/{}/changes" => layers::changes;
-    GET "/containers/{}/export" => layers::export;
-    GET "/containers/{}/archive" => archive::archive;
-    HEAD "/containers/{}/archive" => archive::stat;
-    PUT "/containers/{}/archive" => archive::extract;
-    GET "/containers/{}/checkpoints" => ["tasks cannot be frozen to disk"];
-    POST "/containers/{}/checkpoints" => ["tasks cannot be frozen to disk"];
-    DELETE "/containers/{}/checkpoints/{}" => ["tasks cannot be frozen to disk"];
-    DELETE "/containers/{*}" => remove::remove_link;
-    POST "/wsw/containers/{}/connect" => connect::connect;
-    GET "/wsw/usage/node" => usage::of_node;
-    POST "/wsw/data" => releases::data::of_node;
+    GET "/containers/json" (View in Filtered) => containers::list;
+    GET "/containers/{}/json" (View in Container) => containers::inspect;
+    GET "/containers/{}/logs" (View in Container) => logs::container;
+    POST "/containers/create" (Admin, "container create") => create::create;
+    POST "/containers/prune" (Admin, "container prune") => remove::prune;
+    POST "/containers/{}/start" (Operate in Container, "container start") => control::start;
+    POST "/containers/{}/stop" (Operate in Container, "container stop") => control::stop;
+    POST "/containers/{}/restart" (Operate in Container, "container restart") => control::restart;
+    POST "/containers/{}/kill" (Operate in Container, "container kill") => control::kill;
+    POST "/containers/{}/pause" (Operate in Container, "container pause") => control::pause;
+    POST "/containers/{}/unpause" (Operate in Container, "container unpause") => control::unpause;
+    POST "/containers/{}/rename" (Admin in Container, "container rename") => create::rename;
+    POST "/containers/{}/update" (Admin in Container, "container update") => create::update;
+    POST "/containers/{}/wait" (View in Container) => wait::wait;
+    DELETE "/containers/{}" (Admin in Container, "container remove") => remove::remove;
+    POST "/containers/{}/attach" (Operate in Container, "attach") => attach::attach;
+    GET "/containers/{}/attach/ws" (Operate in Container, "attach") => attach::over_websocket;
+    POST "/containers/{}/resize" (Operate in Container) => attach::resize;
+    POST "/containers/{}/exec" (Operate in Container, "exec create") => exec::create;
+    POST "/exec/{}/start" (Operate in Exec, "exec start") => exec::start;
+    POST "/exec/{}/resize" (Operate in Exec) => exec::resize;
+    GET "/exec/{}/json" (Operate in Exec) => exec::inspect;
+    GET "/containers/{}/top" (View in Container) => top::top;
+    GET "/containers/{}/stats" (View in Container) => stats::stats;
+    GET "/containers/{}/changes" (Operate in Container) => layers::changes;
+    GET "/containers/{}/export" (Operate in Container, "container export") => layers::export;
+    GET "/containers/{}/archive" (Operate in Container, "copy out") => archive::archive;
+    HEAD "/containers/{}/archive" (Operate in Container) => archive::stat;
+    PUT "/containers/{}/archive" (Operate in Container, "copy in") => archive::extract;
+    GET "/containers/{}/checkpoints" (Admin) => ["tasks cannot be frozen to disk"];
+    POST "/containers/{}/checkpoints" (Admin) => ["tasks cannot be frozen to disk"];
+    DELETE "/containers/{}/checkpoints/{}" (Admin) => ["tasks cannot be frozen to disk"];
+    DELETE "/containers/{*}" (Admin, "link remove") => remove::remove_link;
+    POST "/wsw/containers/{}/connect" (Operate in Container, "port forward") => connect::connect;
+    GET "/wsw/usage/node" (Admin) => usage::of_node;
+    POST "/wsw/data" (Admin) => releases::data::of_node;
 
-    GET "/networks" => networks::list;
-    GET "/networks/{}" => networks::inspect;
-    POST "/networks/create" => networks::create;
-    POST "/networks/prune" => networks::prune;
-    POST "/networks/{}/connect" => connections::connect;
-    POST "/networks/{}/disconnect" => connections::disconnect;
-    DELETE "/networks/{}" => networks::remove;
+    GET "/networks" (View in Filtered) => networks::list;
+    GET "/networks/{}" (View in Network) => networks::inspect;
+    POST "/networks/create" (Deploy in Body, "network create") => networks::create;
+    POST "/networks/prune" (Admin, "network prune") => networks::prune;
+    POST "/networks/{}/connect" (Admin in Network, "network connect") => connections::connect;
+    POST "/networks/{}/disconnect" (Admin in Network, "network disconnect") => connections::disconnect;
+    DELETE "/networks/{}" (Deploy in Network, "network remove") => networks::remove;
 
-    GET "/volumes" => volumes::list;
-    GET "/volumes/{}" => volumes::inspect;
-    POST "/volumes/create" => volumes::create;
-    POST "/volumes/prune" => volumes::prune;
-    PUT "/volumes/{}" => volumes::update;
-    DELETE "/volumes/{}" => volumes::remove;
+    GET "/volumes" (View in Filtered) => volumes::list;
+    GET "/volumes/{}" (View in Volume) => volumes::inspect;
+    POST "/volumes/create" (Deploy in Body, "volume create") => volumes::create;
+    POST "/volumes/prune" (Admin, "volume prune") => volumes::prune;
+    PUT "/volumes/{}" (Admin in Volume, "volume update") => volumes::update;
+    DELETE "/volumes/{}" (Deploy in Volume, "volume remove") => volumes::remove;
 
-    GET "/plugins" => plugins::list;
-    GET "/plugins/privileges" => plugins::privileges;
-    GET "/plugins/{*}/json" => plugins::inspect;
-    POST "/plugins/pull" => plugins::pull;
-    POST "/plugins/create" => plugins::create;
-    POST "/plugins/{*}/enable" => plugins::enable;
-    POST "/plugins/{*}/disable" => plugins::disable;
-    POST "/plugins/{*}/upgrade" => [PLUGINS];
-    POST "/plugins/{*}/push" => [PLUGINS];
-    POST "/plugins/{*}/set" => plugins::set;
-    DELETE "/plugins/{*}" => plugins::remove;
+    GET "/plugins" (Admin) => plugins::list;
+    GET "/plugins/privileges" (Admin) => plugins::privileges;
+    GET "/plugins/{*}/json" (Admin) => plugins::inspect;
+    POST "/plugins/pull" (Admin, "plugin install") => plugins::pull;
+    POST "/plugins/create" (Admin, "plugin create") => plugins::create;
+    POST "/plugins/{*}/enable" (Admin, "plugin enable") => plugins::enable;
+    POST "/plugins/{*}/disable" (Admin, "plugin disable") => plugins::disable;
+    POST "/plugins/{*}/upgrade" (Admin) => [PLUGINS];
+    POST "/plugins/{*}/push" (Admin) => [PLUGINS];
+    POST "/plugins/{*}/set" (Admin, "plugin set") => plugins::set;
+    DELETE "/plugins/{*}" (Admin, "plugin remove") => plugins::remove;
 };
 
 static MANAGER_ROUTES: &[Route] = table! { Manager:
-    GET "/wsw/picture" => picture::stream;
-    GET "/wsw/usage" => usage::of_swarm;
-    GET "/wsw/services/{}/why" => diagnosis::why;
-    GET "/wsw/services/{}/overview" => overview::of_service;
-    GET "/wsw/problems" => problems::list;
-    POST "/wsw/alerts/test" => problems::test;
-    POST "/wsw/alerts/mute" => problems::mute;
-    GET "/wsw/swarm/backup" => swarm::backup;
-    GET "/wsw/swarm/backups" => swarm::backups;
-    POST "/wsw/swarm/backups" => swarm::back_up;
-    POST "/wsw/swarm/recover" => swarm::recover;
-    POST "/wsw/swarm/restore" => swarm::restore;
-    GET "/wsw/volumes" => cluster_volumes::list;
-    POST "/wsw/volumes/{}/claim" => cluster_volumes::claim;
-    POST "/wsw/volumes/{}/move" => cluster_volumes::move_to;
-    POST "/wsw/volumes/{}/backup" => cluster_volumes::back_up;
-    GET "/wsw/volumes/{}/snapshots" => cluster_volumes::snapshots;
-    POST "/wsw/volumes/{}/restore" => cluster_volumes::restore;
-    POST "/wsw/volumes/{}/cancel" => cluster_volumes::cancel;
-    POST "/wsw/volumes/{}/import" => volume_transfers::import;
-    POST "/wsw/volumes/{}/export" => volume_transfers::export;
-    GET "/wsw/volumes/{}/home" => volumes::inspect;
-    DELETE "/wsw/volumes/{}" => cluster_volumes::release;
-    GET "/wsw/routes" => gateway::list;
-    GET "/wsw/routes/ca" => gateway::authority;
-    POST "/wsw/routes/{}/renew" => gateway::renew;
-    GET "/wsw/routes/{}/logs" => logs::access;
-    GET "/wsw/releases" => releases::latest;
-    GET "/wsw/stacks/{}/releases" => releases::list;
-    POST "/wsw/stacks/{}/releases" => releases::create;
-    DELETE "/wsw/stacks/{}/releases" => releases::prune;
-    POST "/wsw/stacks/{}/cancel" => releases::cancel;
-    GET "/wsw/kv" => keyvalue::list;
-    GET "/wsw/kv/{}" => keyvalue::keys;
-    DELETE "/wsw/kv/{}" => keyvalue::remove_store;
-    GET "/wsw/kv/{}/value" => keyvalue::get;
-    PUT "/wsw/kv/{}/value" => keyvalue::set;
-    DELETE "/wsw/kv/{}/value" => keyvalue::remove;
+    GET "/wsw/picture" (View in Filtered) => picture::stream;
+    GET "/wsw/usage" (View in Filtered) => usage::of_swarm;
+    GET "/wsw/services/{}/why" (View in Service) => diagnosis::why;
+    GET "/wsw/services/{}/overview" (View in Service) => overview::of_service;
+    GET "/wsw/problems" (View in Filtered) => problems::list;
+    POST "/wsw/alerts/test" (Admin, "alert test") => problems::test;
+    POST "/wsw/alerts/mute" (Admin, "alert mute") => problems::mute;
+    GET "/wsw/swarm/backup" (Admin, "swarm backup") => swarm::backup;
+    GET "/wsw/swarm/backups" (View in Filtered) => swarm::backups;
+    POST "/wsw/swarm/backups" (Admin, "swarm backup") => swarm::back_up;
+    POST "/wsw/swarm/recover" (Admin, "swarm restore") => swarm::recover;
+    POST "/wsw/swarm/restore" (Admin, "swarm restore") => swarm::restore;
+    GET "/wsw/volumes" (View in Filtered) => cluster_volumes::list;
+    POST "/wsw/volumes/{}/claim" (Deploy in Volume, "volume claim") => cluster_volumes::claim;
+    POST "/wsw/volumes/{}/move" (Deploy in Volume, "volume move") => cluster_volumes::move_to;
+    POST "/wsw/volumes/{}/backup" (Deploy in Volume, "volume backup") => cluster_volumes::back_up;
+    GET "/wsw/volumes/{}/snapshots" (Deploy in Volume) => cluster_volumes::snapshots;
+    POST "/wsw/volumes/{}/restore" (Deploy in Volume, "volume restore") => cluster_volumes::restore;
+    POST "/wsw/volumes/{}/cancel" (Deploy in Volume, "volume cancel") => cluster_volumes::cancel;
+    POST "/wsw/volumes/{}/import" (Deploy in AnyVolume, "volume import") => volume_transfers::import;
+    POST "/wsw/volumes/{}/export" (Deploy in Volume, "volume export") => volume_transfers::export;
+    GET "/wsw/volumes/{}/home" (View in Volume) => volumes::inspect;
+    DELETE "/wsw/volumes/{}" (Deploy in Volume, "volume release") => cluster_volumes::release;
+    GET "/wsw/routes" (View in Filtered) => gateway::list;
+    GET "/wsw/routes/ca" (View) => gateway::authority;
+    POST "/wsw/routes/{}/renew" (Operate in Host, "route renew") => gateway::renew;
+    GET "/wsw/routes/{}/logs" (View in Host) => logs::access;
+    GET "/wsw/releases" (View in Filtered) => releases::latest;
+    GET "/wsw/stacks/{}/releases" (View in Stack) => releases::list;
+    POST "/wsw/stacks/{}/releases" (Operate in Stack, "release") => releases::create;
+    DELETE "/wsw/stacks/{}/releases" (Deploy in Stack, "release prune") => releases::prune;
+    POST "/wsw/stacks/{}/cancel" (Operate in Stack, "release cancel") => releases::cancel;
+    GET "/wsw/kv" (View in Filtered) => keyvalue::list;
+    GET "/wsw/kv/{}" (Operate in Store) => keyvalue::keys;
+    DELETE "/wsw/kv/{}" (Deploy in Store, "store remove") => keyvalue::remove_store;
+    GET "/wsw/kv/{}/value" (Operate in Store) => keyvalue::get;
+    PUT "/wsw/kv/{}/value" (Deploy in AnyStore, "value set") => keyvalue::set;
+    DELETE "/wsw/kv/{}/value" (Deploy in Store, "value remove") => keyvalue::remove;
 
-    GET "/swarm" => swarm::inspect;
-    POST "/swarm/init" => swarm::init;
-    POST "/swarm/update" => swarm::update;
-    GET "/swarm/unlockkey" => swarm::unlock_key;
-    POST "/swarm/unlock" => swarm::unlock;
+    POST "/wsw/access" (Admin, "swarm update") => users::set_access;
+    GET "/wsw/user" (View) => users::own;
+    GET "/wsw/users" (Admin) => users::list;
+    POST "/wsw/users/create" (Admin in Body, "user create") => users::create;
+    POST "/wsw/users/{}/update" (Admin, "user update") => users::update;
+    POST "/wsw/users/{}/renew" (Admin, "user renew") => users::renew;
+    DELETE "/wsw/users/{}" (Admin, "user remove") => users::remove;
+    GET "/wsw/login" (Anyone) => login::options;
+    POST "/wsw/login" (Anyone in Body, "login") => login::exchange;
+    GET "/wsw/grants" (View in Filtered) => grants::list;
+    GET "/wsw/stacks/{}/grants" (Admin in Stack) => grants::inspect;
+    POST "/wsw/stacks/{}/grants" (Admin in Body, "grants change") => grants::change;
+    DELETE "/wsw/stacks/{}/grants" (Admin in Stack, "grants remove") => grants::remove;
+    GET "/wsw/audit" (Admin) => audit::stream;
 
-    GET "/nodes" => nodes::list;
-    GET "/nodes/{}" => nodes::inspect;
-    POST "/nodes/{}/update" => nodes::update;
-    DELETE "/nodes/{}" => nodes::remove;
+    GET "/swarm" (Admin) => swarm::inspect;
+    POST "/swarm/init" (Admin, "swarm init") => swarm::init;
+    POST "/swarm/update" (Admin, "swarm update") => swarm::update;
+    GET "/swarm/unlockkey" (Admin, "swarm unlock-key") => swarm::unlock_key;
+    POST "/swarm/unlock" (Admin, "swarm unlock") => swarm::unlock;
 
-    GET "/services" => services::list;
-    POST "/services/create" => services::create;
-    GET "/services/{}" => services::inspect;
-    POST "/services/{}/update" => services::update;
-    DELETE "/services/{}" => services::remove;
-    GET "/services/{}/logs" => logs::service;
+    GET "/nodes" (View) => nodes::list;
+    GET "/nodes/{}" (View) => nodes::inspect;
+    POST "/nodes/{}/update" (Admin, "node update") => nodes::update;
+    DELETE "/nodes/{}" (Admin, "node remove") => nodes::remove;
 
-    GET "/tasks" => tasks::list;
-    GET "/tasks/{}" => tasks::inspect;
-    GET "/tasks/{}/logs" => logs::task;
+    GET "/services" (View in Filtered) => services::list;
+    POST "/services/create" (Deploy in Body, "service create") => services::create;
+    GET "/services/{}" (View in Service) => services::inspect;
+    POST "/services/{}/update" (Operate in Service, "service update") => services::update;
+    DELETE "/services/{}" (Deploy in Service, "service remove") => services::remove;
+    GET "/services/{}/logs" (View in Service) => logs::service;
 
-    GET "/secrets" => payloads::list, Secret;
-    GET "/secrets/{}" => payloads::inspect, Secret;
-    POST "/secrets/create" => payloads::create, Secret;
-    POST "/secrets/{}/update" => payloads::update, Secret;
-    DELETE "/secrets/{}" => payloads::remove, Secret;
+    GET "/tasks" (View in Filtered) => tasks::list;
+    GET "/tasks/{}" (View in Task) => tasks::inspect;
+    GET "/tasks/{}/logs" (View in Task) => logs::task;
 
-    GET "/configs" => payloads::list, Config;
-    GET "/configs/{}" => payloads::inspect, Config;
-    POST "/configs/create" => payloads::create, Config;
-    POST "/configs/{}/update" => payloads::update, Config;
-    DELETE "/configs/{}" => payloads::remove, Config;
+    GET "/secrets" (View in Filtered) => payloads::list, Secret;
+    GET "/secrets/{}" (View in Secret) => payloads::inspect, Secret;
+    POST "/secrets/create" (Deploy in Body, "secret create") => payloads::create, Secret;
+    POST "/secrets/{}/update" (Deploy in Secret, "secret update") => payloads::update, Secret;
+    DELETE "/secrets/{}" (Deploy in Secret, "secret remove") => payloads::remove, Secret;
+
+    GET "/configs" (View in Filtered) => payloads::list, Config;
+    GET "/configs/{}" (View in Config) => payloads::inspect, Config;
+    POST "/configs/create" (Deploy in Body, "config create") => payloads::create, Config;
+    POST "/configs/{}/update" (Deploy in Config, "config update") => payloads::update, Config;
+    DELETE "/configs/{}" (Deploy in Config, "config remove") => payloads::remove, Config;
 };
 
 static BUILDER_ROUTES: &[Route] = table! { Builder:
-    POST "/build" => build::start;
-    POST "/build/cancel" => build::cancel;
-    GET "/wsw/contexts/{}" => build::signature;
-    POST "/session" => buildkit::session;
-    POST "/grpc" => buildkit::grpc;
+    POST "/build" (Deploy, "build") => build::start;
+    POST "/build/cancel" (Deploy) => build::cancel;
+    GET "/wsw/contexts/{}" (Deploy in Filtered) => build::signature;
+    POST "/session" (Deploy) => buildkit::session;
+    POST "/grpc" (Deploy, "builder connect") => buildkit::grpc;
 };
 
 fn routes() -> impl Iterator<Item = &'static Route> {
     ROUTES.iter().chain(MANAGER_ROUTES).chain(BUILDER_ROUTES)
+}
+
+/// Returns the method, the path and the rule of each route that is served, for tests that try them all.
+pub fn rules() -> impl Iterator<Item = (&'static Method, &'static str, Rule)> {
+    let served = routes().filter(|route| matches!(route.action, Action::Serve(_)));
+    served.map(|route| (&route.method, route.pattern, route.rule))
 }
 
 /// Finds the route of a path and the variable part of the path. Fixed routes take precedence:
@@ -289,123 +336,4 @@ fn captured(pattern: &str, path: &str) -> Option<String> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::access::{self, Client};
-    use wsw_api::peer_api::Purpose;
-
-    fn name(method: Method, path: &str) -> Option<(&'static str, String)> {
-        find(&method, path).map(|(route, name)| (route.pattern, name))
-    }
-
-    #[test]
-    fn accepts_slashes_only_in_image_names() {
-        assert_eq!(
-            name(Method::GET, "/images/reg.example:5000/lib/app:v1/json"),
-            Some(("/images/{*}/json", "reg.example:5000/lib/app:v1".into()))
-        );
-        assert_eq!(
-            name(Method::GET, "/images/json"),
-            Some(("/images/json", String::new()))
-        );
-        assert_eq!(
-            name(Method::GET, "/services/a%2Fb"),
-            Some(("/services/{}", "a/b".into()))
-        );
-        assert_eq!(
-            name(Method::GET, "/services/web/logs"),
-            Some(("/services/{}/logs", "web".into()))
-        );
-        assert_eq!(
-            name(Method::DELETE, "/containers/a/checkpoints/b").map(|found| found.0),
-            Some("/containers/{}/checkpoints/{}")
-        );
-        for path in [
-            "/services/a/b",
-            "/services/",
-            "/images//json",
-            "/nope",
-            "/",
-            "",
-            "/services/a/logs/x",
-        ] {
-            assert_eq!(name(Method::GET, path), None, "{path}");
-        }
-        assert_eq!(name(Method::PATCH, "/services"), None);
-    }
-
-    /// Routes without JSON answers, and those whose answers only the end-to-end tests have.
-    const NOT_RECORDED: [(&str, &str); 10] = [
-        ("/_ping", "text"),
-        ("/metrics", "not Docker's"),
-        ("/healthz", "not Docker's"),
-        ("/readyz", "not Docker's"),
-        (
-            "/build",
-            "needs an archive; BuildKit's protocol replaces it",
-        ),
-        ("/build/cancel", "belongs to /build"),
-        ("/containers/{}/attach", "a connection"),
-        ("/containers/{}/attach/ws", "a connection"),
-        ("/session", "a connection"),
-        ("/grpc", "a connection"),
-    ];
-
-    #[test]
-    fn every_route_is_compared_with_docker() {
-        let recording = include_str!("../tests/shapes/docker-28.txt");
-        let requests = recording.lines().filter_map(|line| line.strip_prefix("# "));
-        let compared: Vec<&Route> = requests
-            .filter_map(|request| {
-                let (method, path) = request.split_once(' ')?;
-                let path = path.split('?').next()?;
-                Some(find(&method.parse().ok()?, path)?.0)
-            })
-            .collect();
-        let is_left_out = |route: &&Route| {
-            matches!(route.action, Action::Serve(_))
-                && !route.pattern.starts_with("/wsw/")
-                // These need a registry or a container: `tests/it/strict/volume_plugins.rs` has Docker's texts.
-                && !route.pattern.starts_with("/plugins/")
-                && !compared.iter().any(|found| std::ptr::eq(*found, *route))
-                && !NOT_RECORDED.iter().any(|(path, _)| *path == route.pattern)
-        };
-        let left_out: Vec<_> = routes()
-            .filter(is_left_out)
-            .map(|route| format!("{} {}", route.method, route.pattern))
-            .collect();
-        assert!(left_out.is_empty(), "{left_out:#?}");
-    }
-
-    #[test]
-    fn clients_reach_only_their_routes() {
-        let peer = |purpose| Client::Peer(purpose, Default::default());
-        let count = |client: Client| {
-            let allowed = routes().filter(|route| client.may(&route.method, route.pattern));
-            let mut patterns: Vec<_> = allowed.map(|route| route.pattern).collect();
-            patterns.dedup();
-            patterns.len()
-        };
-        let (of_swarm, of_node) = (access::OF_SWARM.len() + 1, access::OF_NODE.len());
-        assert_eq!(count(Client::Tool), of_swarm + of_node);
-        assert_eq!(count(peer(Purpose::Discovery)), of_swarm);
-        assert_eq!(
-            count(peer(Purpose::Task(Default::default()))),
-            access::OF_TASKS.len()
-        );
-        assert_eq!(count(peer(Purpose::Usage)), 1);
-        assert_eq!(count(peer(Purpose::Data)), 1 + access::OF_VOLUMES.len());
-        assert!(!Client::Tool.may(&Method::DELETE, "/services/{}"));
-    }
-
-    #[test]
-    fn has_no_duplicate_routes() {
-        let mut all: Vec<_> = routes()
-            .map(|route| (route.method.as_str(), route.pattern))
-            .collect();
-        let count = all.len();
-        all.sort_unstable();
-        all.dedup();
-        assert_eq!(all.len(), count);
-    }
-}
+mod tests;

@@ -6,19 +6,25 @@
 //! then the route.
 
 use crate::access::{self, Client};
+use crate::audit::{Origin, Trail};
 use crate::backend::Backend;
 use crate::call::{Call, Query};
 use crate::drain;
 use crate::error::{Answer, ApiError};
+use crate::negotiate::ApiVersion;
 use crate::picture::feed::Feed;
-use crate::route_table::{Action, find};
+use crate::route_table::{Action, Handler, find};
 use crate::routes::{buildkit, containers, volume_transfers};
+use crate::rule::Rule;
 use crate::stream_limit::StreamLimit;
-use crate::{forward, negotiate, redact, resolve};
+use crate::{forward, guard, negotiate, redact, resolve};
 use axum::Router;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
+use http::request::Parts;
+use http::{HeaderValue, Method, StatusCode, header};
+use http_body::Body as _;
 use parking_lot::Mutex;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -86,10 +92,9 @@ pub fn discovery_router(backend: Arc<dyn Backend>) -> Router {
 /// request's body is read or discarded before the response.
 async fn answer(shared: Shared, request: Request) -> Response {
     if buildkit::is_call(&request) && shared.client.may(request.method(), "/grpc") {
-        return buildkit::call(&*shared.backend, request)
-            .await
-            .into_response();
+        return grpc(shared, request).await.into_response();
     }
+    let is_guest = matches!(shared.client, Client::Guest(_));
     let (request, rest) = drain::track(request);
     let done = AssertUnwindSafe(dispatch(shared, request))
         .catch_unwind()
@@ -99,14 +104,72 @@ async fn answer(shared: Shared, request: Request) -> Response {
     });
     let mut response = result.unwrap_or_else(IntoResponse::into_response);
     negotiate::add_headers(response.headers_mut());
+    if is_guest {
+        // The next connection may find a leader, and so its user.
+        let close = HeaderValue::from_static("close");
+        response.headers_mut().insert(header::CONNECTION, close);
+    }
     if let Some(rest) = rest {
         rest.drain(&mut response).await;
     }
     response
 }
 
+impl Shared {
+    fn call(&self, parts: &Parts, action: &str, version: ApiVersion) -> Call {
+        let origin = parts
+            .extensions
+            .get::<Origin>()
+            .cloned()
+            .unwrap_or_default();
+        let is_strict = matches!(self.client, Client::User(_) | Client::Guest(_));
+        let trail = Trail::new(self.backend.clone(), origin, action.to_owned(), is_strict);
+        Call {
+            backend: self.backend.clone(),
+            picture: self.picture.clone(),
+            client: self.client.clone(),
+            user: None,
+            trail: Arc::new(trail),
+            task: None,
+            version,
+            name: String::new(),
+            query: Query::default(),
+            headers: parts.headers.clone(),
+            body: Mutex::default(),
+            upgrade: None,
+        }
+    }
+}
+
+/// Answers a call of gRPC on a connection of the API itself, by the rule of `POST /grpc`.
+async fn grpc(shared: Shared, request: Request) -> Answer {
+    let (parts, body) = request.into_parts();
+    let found = find(&Method::POST, "/grpc").map(|(route, _)| route);
+    let route = found.ok_or_else(|| ApiError::not_found("page not found"))?;
+    let rule = Rule {
+        action: buildkit::action(parts.uri.path()),
+        ..route.rule
+    };
+    let action = rule.action.unwrap_or("build");
+    let mut call = shared.call(&parts, action, negotiate::NEWEST);
+    let answer = match guard::admit(&mut call, (route.pattern, rule)).await {
+        Ok(()) => buildkit::call(&call, Request::from_parts(parts, body)).await,
+        Err(error) => Err(error),
+    };
+    record(&call.trail, answer, false).await
+}
+
+async fn record(trail: &Trail, answer: Answer, is_finished: bool) -> Answer {
+    let (status, reason, is_finished) = match &answer {
+        Ok(response) => (response.status(), "", is_finished),
+        Err(error) => (error.status, error.message.as_str(), true),
+    };
+    trail.end(status, reason, is_finished).await;
+    answer
+}
+
 async fn dispatch(shared: Shared, request: Request) -> Answer {
-    let (mut parts, body) = request.into_parts();
+    let (parts, body) = request.into_parts();
     let (version, path) = negotiate::split(parts.uri.path());
     let Some((route, name)) = find(&parts.method, path) else {
         return Err(ApiError::not_found("page not found"));
@@ -119,44 +182,53 @@ async fn dispatch(shared: Shared, request: Request) -> Answer {
         );
         return Err(Error::forbidden(text).into());
     }
-    match &route.action {
-        Action::Missing(why) => Err(ApiError::missing(
-            &format!("{} {}", parts.method, path),
-            why,
-        )),
-        Action::Absent(part) => Err(part.error().into()),
-        Action::Serve(handler) => {
-            let query = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
-                .map_err(|error| ApiError::invalid(format!("query could not be read: {error}")))?;
-            let query = Query(query.0);
-            let permit = shared.streams.acquire(route.pattern, &query)?;
-            let mut call = Call {
-                backend: shared.backend,
-                picture: shared.picture,
-                client: shared.client,
-                task: None,
-                version,
-                name,
-                query,
-                headers: Default::default(),
-                body: Mutex::default(),
-                upgrade: None,
-            };
-            if let Some((node, purpose)) = place(&mut call, route.pattern).await? {
-                let request = Request::from_parts(parts, body);
-                let answer = Box::pin(forward::send(&*call.backend, node, purpose, request));
-                return Ok(permit.hold(answer.await?));
-            }
-            (call.upgrade, call.headers) = (parts.extensions.remove(), parts.headers);
-            call.body = Mutex::new(body);
-            let is_redacted = call.client.is_tool() && route.pattern != access::EVENTS;
-            let response = handler(call).await?;
-            match is_redacted {
-                true => redact::response(response).await,
-                false => Ok(permit.hold(response)),
-            }
+    let handler = match &route.action {
+        Action::Missing(why) => {
+            return Err(ApiError::missing(&format!("{} {path}", parts.method), why));
         }
-    }
+        Action::Absent(part) => return Err(part.error().into()),
+        Action::Serve(handler) => *handler,
+    };
+    let query = axum::extract::Query::<Vec<(String, String)>>::try_from_uri(&parts.uri)
+        .map_err(|error| ApiError::invalid(format!("query could not be read: {error}")))?;
+    let action = route.name();
+    let mut call = shared.call(&parts, &action, version);
+    (call.name, call.query, call.body) = (name, Query(query.0), Mutex::new(body));
+    let trail = call.trail.clone();
+    let admitted = guard::admit(&mut call, (route.pattern, route.rule));
+    let answer = match Box::pin(admitted).await {
+        Ok(()) => Box::pin(serve(&shared, call, (route.pattern, handler), parts)).await,
+        Err(error) => Err(error),
+    };
+    let goes_on = |response: &Response| {
+        response.status() == StatusCode::SWITCHING_PROTOCOLS
+            || response.body().size_hint().exact().is_none()
+            || route.pattern == guard::RELEASES
+    };
+    let is_finished = !answer.as_ref().is_ok_and(goes_on);
+    record(&trail, answer, is_finished).await
+}
+
+/// Serves an admitted request, here or on another node, and removes from the answer what its client may not see.
+async fn serve(
+    shared: &Shared,
+    mut call: Call,
+    (pattern, handler): (&str, Handler),
+    mut parts: Parts,
+) -> Answer {
+    let permit = shared.streams.acquire(pattern, &call.query)?;
+    let filter = redact::Filter::of(&call, pattern);
+    let answer = match place(&mut call, pattern).await? {
+        Some((node, purpose)) => {
+            let request = Request::from_parts(parts, std::mem::take(call.body.get_mut()));
+            Box::pin(forward::send(&*call.backend, node, purpose, request)).await
+        }
+        None => {
+            call.upgrade = parts.extensions.remove();
+            handler(call).await
+        }
+    };
+    Ok(permit.hold(filter.apply(answer).await?))
 }
 
 /// Returns the node that answers a request, if it is not this one; no node stands for any manager.
@@ -185,8 +257,15 @@ async fn place(
             }
             call.task = Some(id);
         }
-        Client::Operator if access::OF_TASKS.contains(&pattern) => {
-            let is_unknown = |error: ApiError| error.status == http::StatusCode::NOT_FOUND;
+        // The guard has found the task among the user's own.
+        Client::User(_) if call.task.is_some() => {
+            let state = call.backend.local_state();
+            let task = state.and_then(|state| state.task(&call.task?).cloned());
+            let elsewhere = task.filter(|task| task.node != call.backend.node_id());
+            return Ok(elsewhere.map(|task| (task.node, Purpose::Task(task.id))));
+        }
+        Client::Operator | Client::User(_) if access::OF_TASKS.contains(&pattern) => {
+            let is_unknown = |error: ApiError| error.status == StatusCode::NOT_FOUND;
             if of_exec.is_none() && !containers::find(call).await.is_err_and(is_unknown) {
                 return Ok(None);
             }
@@ -204,11 +283,11 @@ async fn place(
                 call.task = Some(task.id);
             }
         }
-        Client::Operator if access::OF_VOLUMES.contains(&pattern) => {
+        Client::Operator | Client::User(_) if access::OF_VOLUMES.contains(&pattern) => {
             let node = volume_transfers::other_node(call).await?;
             return Ok(node.map(|node| (Some(node), Purpose::Data)));
         }
-        Client::Operator | Client::Peer(..) => {}
+        Client::Operator | Client::User(_) | Client::Guest(_) | Client::Peer(..) => {}
     }
     Ok(None)
 }

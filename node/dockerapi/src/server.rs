@@ -4,6 +4,7 @@
 //! `events`) never end by themselves, so stopping only waits for short requests.
 
 use crate::access::Client;
+use crate::audit::Origin;
 use crate::backend::{Backend, RawStream};
 use crate::drain;
 use crate::poll_limit::PollLimit;
@@ -42,7 +43,15 @@ const STOP_GRACE_PERIOD: Duration = Duration::from_millis(400);
 pub async fn serve(listener: UnixListener, router: Router, shutdown: impl Future<Output = ()>) {
     let graceful = GracefulShutdown::new();
     let limit = PollLimit::shared();
-    let start = |stream| limit.limit(connection(stream, router.clone(), graceful.watcher()));
+    let start = |stream| {
+        let origin = origin(&stream);
+        limit.limit(connection(
+            stream,
+            router.clone(),
+            origin,
+            graceful.watcher(),
+        ))
+    };
     let name = "the API socket";
     let mut connections =
         wsw_listener::serve(listener, name, MAX_CONNECTIONS, shutdown, start).await;
@@ -55,14 +64,36 @@ pub async fn serve(listener: UnixListener, router: Router, shutdown: impl Future
     connections.shutdown().await;
 }
 
-async fn connection(stream: UnixStream, router: Router, watcher: Watcher) {
+/// Names the local account of a client. The daemon itself connects for the clients of `-H tcp://` and of its
+/// dashboard, which the name of the socket tells apart.
+fn origin(stream: &UnixStream) -> Origin {
+    let own = std::process::id().cast_signed();
+    let peer = stream.peer_cred().ok().filter(|it| it.pid() != Some(own));
+    let socket = stream.local_addr().ok();
+    let socket = socket.as_ref().and_then(|it| it.as_pathname()?.file_name());
+    Origin {
+        user: peer
+            .map(|it| format!("uid:{}", it.uid()))
+            .unwrap_or_default(),
+        subject: String::new(),
+        address: socket.unwrap_or_default().to_string_lossy().into_owned(),
+    }
+}
+
+pub(crate) async fn connection(
+    stream: UnixStream,
+    router: Router,
+    origin: Origin,
+    watcher: Watcher,
+) {
     // Second descriptor, because the server closes the first one right after the last response.
     let own = stream.as_fd().try_clone_to_owned();
     let is_upgraded = Arc::new(AtomicBool::new(false));
     let (service, flag) = (TowerToHyperService::new(router), is_upgraded.clone());
     let first_request = CancellationToken::new();
     let arrived = first_request.clone();
-    let service = service_fn(move |request: http::Request<Incoming>| {
+    let service = service_fn(move |mut request: http::Request<Incoming>| {
+        request.extensions_mut().insert(origin.clone());
         arrived.cancel();
         let (answer, flag) = (service.call(request), flag.clone());
         async move {

@@ -220,6 +220,7 @@ mod tests {
                 action: Action::Start,
                 id: String::new(),
                 detail: String::new(),
+                stack: None,
                 attributes: Default::default(),
             }
         };

@@ -198,7 +198,7 @@ impl LogMerge {
     }
 }
 
-/// Returns the other nodes that run, or have run, tasks of the query, or its gateways.
+/// Returns the other nodes that run, or have run, tasks of the query, or else its gateways or managers.
 fn nodes(store: &Store, of: LogSelector, own: NodeId) -> BTreeSet<NodeId> {
     let started = |task: &Task| {
         task.node.filter(|node| {
@@ -209,6 +209,9 @@ fn nodes(store: &Store, of: LogSelector, own: NodeId) -> BTreeSet<NodeId> {
         LogSelector::Access(_) => (store.nodes())
             .filter(|node| node.id != own && wsw_planner::store::has_gateway(node))
             .map(|node| node.id)
+            .collect(),
+        LogSelector::Audit => (store.managers().map(|node| node.id))
+            .filter(|node| *node != own)
             .collect(),
         LogSelector::Service(id) => store
             .tasks_of_service(&id)

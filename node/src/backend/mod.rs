@@ -34,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use wsw_api::control::{Rotation, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::event::{Event, Kind, What};
+use wsw_api::id::UserId;
 use wsw_api::log_stream::LogSelector;
 use wsw_api::metrics::Format;
 use wsw_api::network::Bridge;
@@ -54,6 +55,7 @@ use wsw_dockerapi::backend::{
     SwarmState, WaitCondition,
 };
 use wsw_dockerapi::image_store::ProgressStream;
+use wsw_engine_types::access::AuditRecord;
 use wsw_ingress::relay::{Backends, Shims};
 use wsw_planner::Store;
 
@@ -164,6 +166,23 @@ impl Backend for DaemonBackend {
 
     async fn known(&self) -> Result<Store> {
         self.node.manager()?.known().await
+    }
+
+    fn local_state(&self) -> Option<Store> {
+        Some(self.node.manager().ok()?.store())
+    }
+
+    async fn audit(&self, log: TaskId, record: AuditRecord, is_synced: bool) -> Result<()> {
+        // Only managers keep one, and only they have users, whose lines are synced.
+        if let Err(error) = self.node.manager() {
+            return if is_synced { Err(error) } else { Ok(()) };
+        }
+        let (audit, node) = (self.node.audit.clone(), self.node.host.hostname.clone());
+        let record = AuditRecord { node, ..record };
+        let written = tokio::task::spawn_blocking(move || audit.append(log, &record, is_synced));
+        written
+            .await
+            .map_err(|error| wsw_api::Error::internal(error.to_string()))?
     }
 
     fn applied(&self) -> Result<watch::Receiver<u64>> {
@@ -296,8 +315,8 @@ impl Backend for DaemonBackend {
         self.node.bridge()
     }
 
-    async fn buildkit(&self) -> Result<Arc<dyn Buildkit>> {
-        let clients = self.node.build_clients().await?;
+    async fn buildkit(&self, user: Option<UserId>) -> Result<Arc<dyn Buildkit>> {
+        let clients = self.node.build_clients(user).await?;
         Ok(clients)
     }
 

@@ -6,11 +6,13 @@ use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use wsw_api::event::Action;
+use wsw_api::id::UserId;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::worker_only::Part;
 use wsw_api::{Error, Result};
+use wsw_builder::Options;
 use wsw_builder::platform::Platform;
-use wsw_buildkit::{ImageArchive, LocalBuilder, Server, StoredImages};
+use wsw_buildkit::{BuildGuard, ImageArchive, LocalBuilder, Server, StoredImages};
 use wsw_dockerapi::backend::{Body, Buildkit, RawStream, Request, Response};
 
 /// Platform of WebAssembly images, which every node can build.
@@ -20,25 +22,63 @@ const WASM: &str = "wasi/wasm";
 pub struct BuildClients(Server);
 
 impl Node {
-    /// Returns the server for BuildKit's clients. It has the same builder as `POST /build`.
-    pub async fn build_clients(self: &Arc<Self>) -> Result<Arc<BuildClients>> {
+    /// Returns the server for BuildKit's clients. It has the same builder as `POST /build`. A user has a server
+    /// of its own, so that it reaches no session and no build of others.
+    pub async fn build_clients(
+        self: &Arc<Self>,
+        user: Option<UserId>,
+    ) -> Result<Arc<BuildClients>> {
         let open = || async {
-            // Parsed, because clients know architectures by other names than the kernel.
-            let own = &self.host.platform;
-            let own = Platform::parse(&format!("{}/{}", own.os, own.architecture));
-            let own = own.map_err(|error| Error::internal(error.to_string()))?;
-            let runtime = self.runtime.clone();
-            let host_gateway = move || runtime.bridge().map(|bridge| IpAddr::V4(bridge.gateway));
-            let builder = LocalBuilder {
-                builder: self.builder().await?,
-                platforms: vec![own.to_string(), WASM.to_owned()],
-                host_gateway: Box::new(host_gateway),
-                images: Box::new(NodeImages(Arc::downgrade(self))),
+            let Some(user) = user else {
+                let opened = self
+                    .build_clients
+                    .get_or_try_init(|| self.new_build_clients(None));
+                return opened.await.cloned();
             };
-            Ok(Arc::new(BuildClients(Server::new(Arc::new(builder)))))
+            let guard = Box::new(UserGuard(Arc::downgrade(self), user));
+            let (new, state) = (
+                self.new_build_clients(Some(guard)).await?,
+                self.manager()?.store(),
+            );
+            let mut all = self.user_builds.lock();
+            all.retain(|id, _| state.user(id).is_some());
+            Ok(all.entry(user).or_insert(new).clone())
         };
-        let opened = Part::Builder.run(|| self.build_clients.get_or_try_init(open));
-        opened.await.cloned()
+        Part::Builder.run(open).await
+    }
+
+    async fn new_build_clients(
+        self: &Arc<Self>,
+        guard: Option<Box<dyn BuildGuard>>,
+    ) -> Result<Arc<BuildClients>> {
+        // Parsed, because clients know architectures by other names than the kernel.
+        let own = &self.host.platform;
+        let own = Platform::parse(&format!("{}/{}", own.os, own.architecture));
+        let own = own.map_err(|error| Error::internal(error.to_string()))?;
+        let runtime = self.runtime.clone();
+        let host_gateway = move || runtime.bridge().map(|bridge| IpAddr::V4(bridge.gateway));
+        let builder = LocalBuilder {
+            builder: self.builder().await?,
+            platforms: vec![own.to_string(), WASM.to_owned()],
+            host_gateway: Box::new(host_gateway),
+            images: Box::new(NodeImages(Arc::downgrade(self))),
+            guard,
+        };
+        Ok(Arc::new(BuildClients(Server::new(Arc::new(builder)))))
+    }
+}
+
+struct UserGuard(Weak<Node>, UserId);
+
+#[async_trait]
+impl BuildGuard for UserGuard {
+    async fn confine(&self, options: &mut Options) -> Result<()> {
+        let backend = self
+            .0
+            .upgrade()
+            .and_then(|node| node.backend.borrow().as_ref()?.upgrade());
+        let backend = backend.ok_or_else(|| Error::unavailable("the daemon is stopping"))?;
+        wsw_dockerapi::admit_build(backend, self.1, options).await
     }
 }
 

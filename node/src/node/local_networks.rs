@@ -54,6 +54,7 @@ fn emit(node: &Node, action: Action, network: &LocalNetwork) {
         action,
         id: network.id.to_string(),
         detail: String::new(),
+        stack: None,
         attributes: attributes.into(),
     });
 }

@@ -8,6 +8,7 @@
 
 mod addresses;
 pub(crate) mod attachments;
+mod audit;
 mod autolock;
 mod backup;
 pub(crate) mod build;
@@ -29,6 +30,7 @@ mod recovery;
 mod resume;
 mod swarm;
 mod swarm_backups;
+mod users;
 pub(crate) mod volume_backups;
 mod volume_events;
 mod volume_jobs;
@@ -43,6 +45,7 @@ use autolock::Seal;
 use buildkit::BuildClients;
 use futures_util::FutureExt;
 use parking_lot::{Mutex, RwLock};
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -51,7 +54,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::warn;
 use wsw_api::event::Event;
+use wsw_api::id::UserId;
 use wsw_api::object::NodeDescription;
+use wsw_api::problem::Warning;
 use wsw_api::trust::Trust;
 use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 use wsw_api::{Error, TaskId};
@@ -89,7 +94,7 @@ pub struct Flags {
     /// Key of the secrets that are stored for starts without a manager.
     pub offline_key: PathBuf,
     /// Additional OCI runtimes by name.
-    pub runtimes: std::collections::BTreeMap<String, PathBuf>,
+    pub runtimes: BTreeMap<String, PathBuf>,
     pub containers: wsw_runtime::ContainerDefaults,
     /// Largest number of tasks; none means as many as the machine can run.
     pub max_tasks: Option<std::num::NonZeroU64>,
@@ -98,7 +103,7 @@ pub struct Flags {
     /// Generic resources of this node.
     pub generic: Vec<wsw_api::generic::GenericResource>,
     /// Engine labels of this node.
-    pub labels: std::collections::BTreeMap<String, String>,
+    pub labels: BTreeMap<String, String>,
 }
 
 /// One node.
@@ -118,6 +123,11 @@ pub struct Node {
     pub local_events: Ring<Event>,
     /// Server for clients of BuildKit, once one has connected.
     build_clients: tokio::sync::OnceCell<Arc<BuildClients>>,
+    /// The same for each user that is no administrator.
+    user_builds: Mutex<BTreeMap<UserId, Arc<BuildClients>>>,
+    pub(crate) audit: Arc<audit::AuditLog>,
+    /// Set while this manager cannot listen on the port for users.
+    port_problem: Mutex<Option<Warning>>,
     member: RwLock<Option<Arc<Member>>>,
     /// Relay of this membership for connections to published ports.
     relay: Mutex<Option<Arc<Relay>>>,
@@ -186,6 +196,9 @@ impl Node {
             installation_id,
             shipper,
             me: me.clone(),
+            audit: Arc::new(audit::AuditLog::new(&paths.data_root)),
+            port_problem: Mutex::default(),
+            user_builds: Mutex::default(),
             paths,
             host,
             runtime,
@@ -245,6 +258,8 @@ impl Node {
         tokio::spawn(checks::retry(Arc::downgrade(&node)));
         let managers = node.managers.subscribe();
         tokio::spawn(Part::Manager.run(|| wsw_alerts::watch_leader(managers).map(Ok)));
+        let (own, managers) = (Arc::downgrade(&node), node.managers.subscribe());
+        tokio::spawn(Part::Manager.run(|| users::keep(own, managers).map(Ok)));
         tokio::spawn(crate::trust::keep(Arc::downgrade(&node)));
         tokio::spawn(attachments::keep(Arc::downgrade(&node)));
         let volumes = node.runtime.volumes().clone();

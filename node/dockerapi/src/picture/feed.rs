@@ -17,6 +17,8 @@ use tokio::sync::{broadcast, watch};
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::Result;
+use wsw_api::access::User;
+use wsw_planner::Store;
 
 /// Time between two differences: ten a second look fluid, and changes in between are combined.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,7 +30,11 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Picture that is followed while it has viewers.
 #[derive(Default)]
-pub struct Feed(Mutex<Weak<Shared>>);
+pub struct Feed {
+    shared: Mutex<Weak<Shared>>,
+    /// Set for the picture of one user's stacks.
+    user: Option<Arc<User>>,
+}
 
 struct Shared {
     state: Mutex<State>,
@@ -49,20 +55,34 @@ struct Viewer {
     differences: broadcast::Receiver<Bytes>,
 }
 
+/// Returns what the viewers of a picture may see.
+async fn read(backend: &dyn Backend, user: Option<&User>) -> Result<Store> {
+    let whole = backend.known().await?;
+    Ok(user.map(|user| whole.seen_by(user)).unwrap_or(whole))
+}
+
 impl Feed {
+    pub fn of(user: Arc<User>) -> Self {
+        Self {
+            user: Some(user),
+            ..Self::default()
+        }
+    }
+
     /// Returns the frames for one viewer: a whole picture, then differences until this node stops
     /// being a manager.
     pub async fn watch(&self, backend: &Arc<dyn Backend>) -> Result<BoxStream<'static, Bytes>> {
         let applied = backend.applied()?;
-        let store = backend.known().await?;
+        let store = read(&**backend, self.user.as_deref()).await?;
         let shared = {
-            let mut current = self.0.lock();
+            let mut current = self.shared.lock();
             match current.upgrade().filter(|shared| shared.is_followed()) {
                 Some(shared) => shared,
                 None => {
                     let mut picture = Picture::default();
                     picture.advance(&store, backend.now());
-                    let shared = Shared::follow(picture, backend.clone(), applied);
+                    let shared =
+                        Shared::follow(picture, backend.clone(), self.user.clone(), applied);
                     *current = Arc::downgrade(&shared);
                     shared
                 }
@@ -81,6 +101,7 @@ impl Shared {
     fn follow(
         picture: Picture,
         backend: Arc<dyn Backend>,
+        user: Option<Arc<User>>,
         applied: watch::Receiver<u64>,
     ) -> Arc<Self> {
         let shared = Arc::new(Self {
@@ -90,7 +111,7 @@ impl Shared {
             }),
             follower: OnceLock::new(),
         });
-        let task = tokio::spawn(follow(Arc::downgrade(&shared), backend, applied));
+        let task = tokio::spawn(follow(Arc::downgrade(&shared), backend, user, applied));
         // The cell is empty: this is its only use.
         let _ = shared.follower.set(AbortOnDropHandle::new(task));
         shared
@@ -138,6 +159,7 @@ impl Viewer {
 async fn follow(
     shared: Weak<Shared>,
     backend: Arc<dyn Backend>,
+    user: Option<Arc<User>>,
     mut applied: watch::Receiver<u64>,
 ) {
     // The first round compares with the state that the picture began with.
@@ -148,7 +170,7 @@ async fn follow(
         tokio::time::timeout(KEEPALIVE_INTERVAL, applied.changed()).await,
         Ok(Err(_))
     ) {
-        let Ok(store) = backend.known().await else {
+        let Ok(store) = read(&*backend, user.as_deref()).await else {
             break;
         };
         let Some(shared) = shared.upgrade() else {

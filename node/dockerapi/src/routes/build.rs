@@ -189,6 +189,14 @@ fn without_stalls(
     pieces.boxed()
 }
 
+/// Keeps the builds and the kept contexts of a user apart from those of others.
+fn of_client(call: &Call, key: &str) -> String {
+    match call.restricted().filter(|_| !key.is_empty()) {
+        Some(user) => format!("{} {key}", user.id),
+        None => key.to_owned(),
+    }
+}
+
 /// Unpacks the body of a request into the directory.
 async fn receive(
     call: &mut Call,
@@ -199,7 +207,7 @@ async fn receive(
     let slot = slot.map_err(|error| wsw_api::Error::internal(error.to_string()))?;
     let body = without_stalls(call.stream().boxed(), UPLOAD_IDLE_TIMEOUT);
     let body = SyncIoBridge::new(StreamReader::new(body));
-    let key = call.query.get("wswcontext").map(str::to_owned);
+    let key = call.query.get("wswcontext").map(|key| of_client(call, key));
     let received = blocking(move || {
         let _slot = slot;
         let is_whole = match key {
@@ -216,7 +224,10 @@ async fn receive(
 /// `GET /wsw/contexts/{key}`: the signature of a kept context, against which `POST /build` takes a
 /// delta.
 pub async fn signature(call: Call) -> Answer {
-    let (contexts, key) = (call.backend.builder().await?.contexts(), call.name.clone());
+    let (contexts, key) = (
+        call.backend.builder().await?.contexts(),
+        of_client(&call, &call.name),
+    );
     let signature = blocking(move || Ok(contexts.signature(&key))).await?;
     Ok((
         [(header::CONTENT_TYPE, "application/octet-stream")],
@@ -263,8 +274,11 @@ pub async fn start(mut call: Call) -> Answer {
     if call.query.flag("squash") {
         return Err(ApiError::missing("squash", "build with fewer instructions"));
     }
-    let cancel = Cancel::register(&text("buildid"));
+    let cancel = Cancel::register(&of_client(&call, &text("buildid")));
     let mut options = build::options(&call.query)?;
+    if let Some(user) = call.restricted() {
+        super::ownership::confine_build(&*call.backend, user.id, &mut options).await?;
+    }
     // wsw's own client stands in for one with BuildKit.
     let is_own =
         (call.headers.get(header::USER_AGENT)).is_some_and(|it| it.as_bytes().starts_with(b"wsw/"));
@@ -273,7 +287,8 @@ pub async fn start(mut call: Call) -> Answer {
     let builder = call.backend.builder().await?;
     let directory = builder.new_directory().map_err(refused)?;
     let (directory, context) = match repository {
-        Some(repository) => {
+        Some(mut repository) => {
+            repository.is_https_only = options.rules.is_some();
             let target = directory.path().join("repository");
             let keeps_git_directory = options.keeps_git_directory();
             let loading = builder.check_out(repository, keeps_git_directory, &client, &target);
@@ -386,7 +401,7 @@ pub async fn cancel(call: Call) -> Answer {
         return Err(ApiError::invalid("build ID not provided"));
     }
     let running = RUNNING.lock();
-    if let Some(token) = running.get(id) {
+    if let Some(token) = running.get(&of_client(&call, id)) {
         token.cancel();
     }
     drop(running);

@@ -4,11 +4,12 @@
 //! Owns: the requests and the limit on connections. Never: reads or writes on a connection.
 
 use super::hijack;
-use crate::backend::Backend;
+use crate::backend::Buildkit;
 use crate::call::Call;
 use crate::error::Answer;
 use axum::extract::Request;
 use http::{Version, header};
+use std::sync::Arc;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wsw_api::Error;
 
@@ -26,13 +27,28 @@ pub fn is_call(request: &Request) -> bool {
 }
 
 /// Answers a call of gRPC.
-pub async fn call(backend: &dyn Backend, request: Request) -> Answer {
-    Ok(backend.buildkit().await?.call(request).await)
+pub async fn call(call: &Call, request: Request) -> Answer {
+    Ok(server(call).await?.call(request).await)
+}
+
+/// Returns the name of a call of gRPC in the audit log, if it changes anything.
+pub fn action(path: &str) -> Option<&'static str> {
+    match path.strip_prefix("/moby.buildkit.v1.Control/")? {
+        "Solve" => Some("build"),
+        "Prune" => Some("builder prune"),
+        _ => None,
+    }
+}
+
+async fn server(call: &Call) -> Result<Arc<dyn Buildkit>, Error> {
+    call.backend
+        .buildkit(call.restricted().map(|user| user.id))
+        .await
 }
 
 /// `POST /grpc`.
 pub async fn grpc(mut call: Call) -> Answer {
-    let server = call.backend.buildkit().await?;
+    let server = server(&call).await?;
     let permit = permit()?;
     hijack::take_http2(&mut call, move |connection| async move {
         let _permit = permit;
@@ -42,7 +58,7 @@ pub async fn grpc(mut call: Call) -> Answer {
 
 /// `POST /session`.
 pub async fn session(mut call: Call) -> Answer {
-    let server = call.backend.buildkit().await?;
+    let server = server(&call).await?;
     let id = call.headers.get(SESSION_ID).and_then(|id| id.to_str().ok());
     let id = id.unwrap_or_default().to_owned();
     server.check_session(&id)?;

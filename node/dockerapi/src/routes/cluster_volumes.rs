@@ -4,11 +4,12 @@ use crate::call::{self, Call};
 use crate::convert::volume;
 use crate::error::{Answer, ApiError};
 use crate::resolve;
+use wsw_api::access::{Kind, Name};
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::volume::Repository;
-use wsw_planner::{Store, backups, volumes};
+use wsw_planner::{Store, access, backups, volumes};
 
 /// `GET /wsw/volumes`.
 pub async fn list(call: Call) -> Answer {
@@ -35,9 +36,7 @@ pub async fn list(call: Call) -> Answer {
 pub async fn claim(call: Call) -> Answer {
     let node = target(&call, &view(&call).await?)?;
     let name = call.name.clone();
-    call.backend
-        .write(Write::ClaimVolume { name, node })
-        .await?;
+    call.write(Write::ClaimVolume { name, node }).await?;
     call::empty()
 }
 
@@ -45,18 +44,14 @@ pub async fn claim(call: Call) -> Answer {
 pub async fn move_to(call: Call) -> Answer {
     let node = target(&call, &view(&call).await?)?;
     let (name, force) = (call.name.clone(), call.query.flag("force"));
-    call.backend
-        .write(Write::MoveVolume { name, node, force })
-        .await?;
+    call.write(Write::MoveVolume { name, node, force }).await?;
     call::empty()
 }
 
 /// `POST /wsw/volumes/{name}/backup?to=URL&secret=NAME`: begins a backup.
 pub async fn back_up(call: Call) -> Answer {
     let (name, repository) = (call.name.clone(), repository(&call, &view(&call).await?)?);
-    call.backend
-        .write(Write::BackUpVolume { name, repository })
-        .await?;
+    call.write(Write::BackUpVolume { name, repository }).await?;
     call::empty()
 }
 
@@ -88,13 +83,15 @@ pub async fn snapshots(call: Call) -> Answer {
 pub async fn restore(call: Call) -> Answer {
     let store = view(&call).await?;
     let no_node = || ApiError::invalid("node: the volume has no home that is up; name a new one");
+    let name = given(&call, "as").unwrap_or(&call.name);
     let write = Write::RestoreVolume {
-        name: given(&call, "as").unwrap_or(&call.name).to_owned(),
+        name: name.to_owned(),
         node: reader(&call, &store)?.ok_or_else(no_node)?,
         repository: repository(&call, &store)?,
         snapshot: given(&call, "snapshot").unwrap_or_default().to_owned(),
     };
-    call.backend.write(write).await?;
+    super::ownership::take(&call, &store, Name::new(Kind::Volume, name)).await?;
+    call.write(write).await?;
     call::empty()
 }
 
@@ -102,7 +99,7 @@ pub async fn restore(call: Call) -> Answer {
 pub async fn cancel(call: Call) -> Answer {
     view(&call).await?;
     let name = call.name.clone();
-    call.backend.write(Write::CancelVolume { name }).await?;
+    call.write(Write::CancelVolume { name }).await?;
     call::empty()
 }
 
@@ -112,8 +109,13 @@ fn given<'a>(call: &'a Call, parameter: &str) -> Option<&'a str> {
 
 fn repository(call: &Call, store: &Store) -> Result<Repository, ApiError> {
     wsw_api::mount::volume_name(&call.name).map_err(ApiError::invalid)?;
-    backups::repository(store, &call.name, given(call, "to"), given(call, "secret"))
-        .map_err(ApiError::invalid)
+    let found = backups::repository(store, &call.name, given(call, "to"), given(call, "secret"));
+    let found = found.map_err(ApiError::invalid)?;
+    if call.restricted().is_some() {
+        let stack = store.owner(&Name::new(Kind::Volume, call.name.as_str()));
+        access::check_repository(store, stack.unwrap_or_default(), &found)?;
+    }
+    Ok(found)
 }
 
 /// Node that is to read a repository: the named one, or the volume's home if that is up.
@@ -129,13 +131,14 @@ fn reader(call: &Call, store: &Store) -> Result<Option<NodeId>, ApiError> {
 pub async fn release(call: Call) -> Answer {
     view(&call).await?;
     let name = call.name.clone();
-    call.backend.write(Write::ReleaseVolume { name }).await?;
+    call.write(Write::ReleaseVolume { name }).await?;
     call::empty()
 }
 
-/// Returns the state of a swarm whose leader can read writes about volumes.
+/// Returns the state of a swarm whose leader can read writes about volumes. It is the whole one, which has the
+/// swarm's repository: the guard has checked the volume.
 async fn view(call: &Call) -> Result<Store, ApiError> {
-    let store = call.view().await?;
+    let store = call.backend.view().await?;
     store.require(Feature::VolumeClaims)?;
     Ok(store)
 }

@@ -60,11 +60,14 @@ struct NodeView {
 impl NodeView {
     async fn load(call: &Call) -> Self {
         call.backend.containers_adopted().await;
-        let mut tasks = call.backend.tasks();
+        let (mut tasks, store) = (call.backend.tasks(), call.known().await.ok());
+        if call.restricted().is_some() {
+            tasks.retain(|task| store.as_ref().is_some_and(|it| it.task(&task.id).is_some()));
+        }
         tasks.sort_by_key(|task| (std::cmp::Reverse(task.created), task.id));
         Self {
             local: call.backend.local(),
-            store: call.backend.known().await.ok(),
+            store,
             tasks,
             volumes: call.backend.volumes(),
             written: BTreeMap::new(),
@@ -237,7 +240,11 @@ pub async fn in_network(call: &Call, network: Option<NetworkId>) -> BTreeMap<Str
 
 /// Returns the overlay networks of this node's containers: those that a worker knows.
 pub fn known_networks(call: &Call) -> Vec<Arc<NetworkRow>> {
-    let tasks = call.backend.tasks().into_iter();
+    let tasks = call
+        .backend
+        .tasks()
+        .into_iter()
+        .filter(|_| call.restricted().is_none());
     let links = tasks.flat_map(|task| match call.backend.task_sandbox(task.id) {
         Some(sandbox) => sandbox.networks,
         None => call.backend.task_networks(task.id),
@@ -269,7 +276,7 @@ pub async fn unused(call: &Call, filters: &Filters, until: Option<Time>) -> Vec<
 pub async fn inspect(call: Call) -> Answer {
     let id = find(&call).await?;
     let mut view = NodeView::of_task(&call, id)?;
-    view.store = call.backend.known().await.ok();
+    view.store = call.known().await.ok();
     view.volumes = call.backend.volumes();
     if call.query.flag("size") {
         view.measure(&call).await;

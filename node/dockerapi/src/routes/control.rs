@@ -271,7 +271,7 @@ async fn default_stop_settings(call: &Call, id: TaskId) -> (u32, Duration) {
     let spec = match own {
         Some(own) => own.settings.spec.container.clone(),
         None => {
-            let store = call.backend.known().await.ok();
+            let store = call.known().await.ok();
             let template = store.as_ref().and_then(|store| {
                 store
                     .task(&id)

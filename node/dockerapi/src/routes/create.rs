@@ -100,7 +100,7 @@ async fn networks(call: &Call) -> Vec<(String, String)> {
         .collect();
     let predefined = crate::convert::predefined::local(&call.backend.local(), None).into_iter();
     networks.extend(predefined.filter_map(|found| found.id.zip(found.name)));
-    if let Ok(store) = call.backend.known().await {
+    if let Ok(store) = call.known().await {
         let of_swarm = store.networks();
         networks.extend(of_swarm.map(|found| (found.id.to_string(), found.name().to_owned())));
     }

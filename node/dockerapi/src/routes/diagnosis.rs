@@ -33,7 +33,7 @@ const SHOWN_NAMES: usize = 10;
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub async fn why(call: Call) -> Answer {
-    let store = call.backend.known().await?;
+    let store = call.known().await?;
     let service = resolve::service(&store, &call.name)?;
     let problems = problems::of(&call, &store).await;
     let mut own = problems.of_service(&service.id).into_iter();
@@ -73,7 +73,9 @@ pub async fn why(call: Call) -> Answer {
         if task.status.state >= TaskState::Starting && task.status.state != TaskState::Rejected {
             let asked = async {
                 shown.log = log(&call, task).await?;
-                shown.health = health(&call, task).await?;
+                if !crate::redact::hides_credentials(&call) {
+                    shown.health = health(&call, task).await?;
+                }
                 Ok::<_, ApiError>(())
             };
             let late = |_| ApiError::from(Error::unavailable("it does not answer"));

@@ -1,10 +1,11 @@
 //! `GET /events`: one JSON object per line until `until` or until the client disconnects.
 
 use crate::access::{Client, EVENTS};
+use crate::backend::Backend;
 use crate::call::{Call, MAX_JSON_BYTES};
 use crate::convert::event;
 use crate::error::{Answer, ApiError};
-use crate::forward;
+use crate::{forward, redact};
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::stream::BoxStream;
@@ -14,7 +15,9 @@ use std::time::Duration;
 use tokio_util::codec::{FramedRead, LinesCodec};
 use tokio_util::io::StreamReader;
 use wsw_api::Time;
-use wsw_api::event::Event;
+use wsw_api::access::{self, Name, User};
+use wsw_api::event::{Event, Kind};
+use wsw_api::labels::{POST_START, PRE_STOP};
 use wsw_api::peer_api::Purpose;
 use wsw_api::time::SECOND;
 
@@ -45,25 +48,56 @@ pub async fn stream(call: Call) -> Answer {
     let events = call.backend.events(since).await;
     let of_swarm = of_swarm(&call).await?;
     // A manager that answers a worker's tool leaves out its own containers.
-    let (is_tool, is_peer) = (
-        call.client.is_tool(),
-        matches!(call.client, Client::Peer(..)),
-    );
+    let is_peer = matches!(call.client, Client::Peer(..));
+    let hides_credentials = redact::hides_credentials(&call);
+    let (backend, user) = (call.backend.clone(), call.restricted().cloned());
     let is_visible = move |found: &Event| {
         // The events of commands have their arguments.
-        let is_hidden = is_tool && event::action(found.action).starts_with("exec_");
-        !is_hidden && (!is_peer || event::scope(found) == "swarm")
+        let is_hidden = hides_credentials && event::action(found.action).starts_with("exec_");
+        !is_hidden
+            && (!is_peer || event::scope(found) == "swarm")
+            && user
+                .as_ref()
+                .is_none_or(|user| concerns(&*backend, user, found))
     };
     let lines = events
         .filter(move |found| {
             ready(found.time <= last && is_visible(found) && event::matches(found, &filters))
         })
-        .map(|found| serde_json::to_string(&event::write(&found)).map_err(std::io::Error::other));
+        .map(move |mut found| {
+            if hides_credentials {
+                found
+                    .attributes
+                    .retain(|key, _| key != POST_START && key != PRE_STOP);
+            }
+            serde_json::to_string(&event::write(&found)).map_err(std::io::Error::other)
+        });
     let kind = content_type(&call);
     let separator = if kind == JSON_SEQUENCE { "\x1e" } else { "" };
     let lines = futures_util::stream::select(until_end(lines, end), of_swarm)
         .map_ok(move |line| format!("{separator}{line}\n"));
     Ok(([(header::CONTENT_TYPE, kind)], Body::from_stream(lines)).into_response())
+}
+
+/// True for the events of nodes, and of the objects of a user's stacks.
+fn concerns(backend: &dyn Backend, user: &User, event: &Event) -> bool {
+    let is_own = |name: Name| {
+        backend
+            .local_state()
+            .is_some_and(|it| user.has_stack(it.owner(&name)))
+    };
+    match event.kind {
+        Kind::Node => true,
+        Kind::Service | Kind::Container | Kind::Network | Kind::Secret | Kind::Config => {
+            user.has_stack(event.stack.as_deref())
+        }
+        Kind::Volume => is_own(Name::new(access::Kind::Volume, event.id.as_str())),
+        Kind::Image => event
+            .attributes
+            .get("name")
+            .is_some_and(|it| is_own(Name::of_image(it))),
+        Kind::Builder | Kind::Plugin => false,
+    }
 }
 
 /// RFC 7464: a control character precedes each line.

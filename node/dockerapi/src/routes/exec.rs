@@ -134,7 +134,9 @@ pub async fn start(mut call: Call) -> Answer {
     let backend = call.backend.clone();
     let manager_is_gone = match &call.client {
         Client::Peer(_, gone) => gone.clone(),
-        Client::Operator | Client::Tool => CancellationToken::new(),
+        Client::Operator | Client::Tool | Client::User(_) | Client::Guest(_) => {
+            CancellationToken::new()
+        }
     };
     hijack::take(&mut call, kind, move |client| async move {
         let _permit = permit;

@@ -198,7 +198,7 @@ pub async fn renew(call: Call) -> Answer {
     // A leader of an earlier version could not read it.
     call.view().await?.require(Feature::Gateway)?;
     let host = call.name.to_ascii_lowercase();
-    call.backend.write(Write::RenewCertificate { host }).await?;
+    call.write(Write::RenewCertificate { host }).await?;
     call::empty()
 }
 

@@ -11,7 +11,8 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use regex::Regex;
 use std::collections::BTreeMap;
-use wsw_api::reference::{repository, with_tag};
+use wsw_api::access::{Name, Role};
+use wsw_api::reference::{Reference, repository, with_tag};
 use wsw_api::time::SECOND;
 use wsw_api::{Class, Time};
 use wsw_engine_types::image::ManifestSummary;
@@ -50,6 +51,18 @@ pub async fn list(call: Call) -> Answer {
         created(&call, &filters, "since").await?.into_iter().max(),
     );
     let mut images = call.backend.images().await?;
+    if call.restricted().is_some() {
+        let seen = call.view().await?;
+        images.retain_mut(|image| {
+            image
+                .tags
+                .retain(|tag| seen.owner(&Name::of_image(tag)).is_some());
+            image
+                .repo_digests
+                .retain(|it| seen.owner(&Name::of_image(it)).is_some());
+            !image.tags.is_empty()
+        });
+    }
     images.sort_by_key(|found| (std::cmp::Reverse(found.created), found.digest.clone()));
     let wanted = |found: &Image| {
         let at = found.created.unwrap_or_default();
@@ -105,6 +118,10 @@ fn manifests(image: &Image, users: &BTreeMap<String, Vec<String>>) -> Vec<Manife
 async fn created(call: &Call, filters: &Filters, key: &str) -> Result<Vec<Time>, ApiError> {
     let mut moments = Vec::new();
     for name in filters.get(key) {
+        // The answers for parts of IDs would spell out those of all images, and an ID is enough to run one.
+        if let Some(user) = call.restricted() {
+            user.require(Role::Admin, &format!("the filter {key}"))?;
+        }
         moments.push(
             found(name, call.backend.image(name).await)?
                 .created
@@ -164,7 +181,13 @@ fn syntax() -> ApiError {
 
 /// Finds the requested image, with moby's error if there is none.
 async fn find(call: &Call) -> Result<Image, ApiError> {
-    let image = found(&call.name, call.backend.image(&call.name).await)?;
+    let mut image = found(&call.name, call.backend.image(&call.name).await)?;
+    if call.restricted().is_some() {
+        // Another stack may have a name for the same image.
+        let is_asked = |name: &String| Name::of_image(name) == Name::of_image(&call.name);
+        image.tags.retain(is_asked);
+        image.repo_digests.retain(is_asked);
+    }
     for parameter in ["platform", "platforms"] {
         let platform = super::transfers::platform(call, parameter)?.unwrap_or_default();
         super::create::check_platform(&call.name, &image, &platform)?;
@@ -208,6 +231,10 @@ pub async fn tag(call: Call) -> Answer {
         tag => crate::convert::layers::name(repository, tag)?.unwrap_or_default(),
     };
     find(&call).await?;
+    if call.restricted().is_some() {
+        Reference::parse_new(&name).map_err(wsw_api::Error::from)?;
+        super::ownership::take(&call, &call.backend.view().await?, Name::of_image(&name)).await?;
+    }
     call.backend.image_tag(&call.name, &name).await?;
     Ok(StatusCode::CREATED.into_response())
 }
@@ -215,7 +242,10 @@ pub async fn tag(call: Call) -> Answer {
 /// `GET /images/{name}/history`.
 pub async fn history(call: Call) -> Answer {
     find(&call).await?;
-    let steps = call.backend.image_history(&call.name).await?;
+    let mut steps = call.backend.image_history(&call.name).await?;
+    if call.restricted().is_some() {
+        steps.iter_mut().for_each(|step| step.tags.clear());
+    }
     call::ok(&steps.iter().map(image::step).collect::<Vec<_>>())
 }
 

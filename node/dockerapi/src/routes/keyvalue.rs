@@ -74,6 +74,6 @@ fn key(call: &Call) -> Result<Key, ApiError> {
 async fn write(call: &Call, write: Write) -> Answer {
     // A leader of an earlier version could not read it.
     call.view().await?.require(Feature::KeyValues)?;
-    call.backend.write(write).await?;
+    call.write(write).await?;
     call::empty()
 }

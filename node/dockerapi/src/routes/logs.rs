@@ -58,6 +58,13 @@ pub async fn task(call: Call) -> Answer {
 /// `GET /wsw/routes/{host}/logs`: requests for a host on all nodes.
 pub async fn access(call: Call) -> Answer {
     let host = super::gateway::logged_host(&call).await?;
+    // The log of a wildcard may have the requests of other stacks.
+    if let Some(user) = call.restricted() {
+        let whole = call.backend.view().await?;
+        if !(user.stacks.iter()).any(|it| wsw_planner::access::has_whole_host(&whole, it, &host)) {
+            return Err(ApiError::not_found(format!("No such route: {}", call.name)));
+        }
+    }
     let query = query(&call, service_tail(&call)?)?;
     let of = LogSelector::Access(wsw_api::gateway::log_id(&host));
     stream(&call, of, query, true, false).await
@@ -168,6 +175,7 @@ async fn stream(call: &Call, of: LogSelector, query: Query, context: bool, tty: 
     let details = call.query.flag("details").then(|| Details {
         backend: call.backend.clone(),
         context,
+        is_hidden: crate::redact::hides_credentials(call),
         known: BTreeMap::new(),
     });
     let lines = call.backend.logs(of, query).await?;
@@ -198,6 +206,8 @@ async fn stream(call: &Call, of: LogSelector, query: Query, context: bool, tty: 
 struct Details {
     backend: Arc<dyn Backend>,
     context: bool,
+    /// Log options may select variables.
+    is_hidden: bool,
     known: BTreeMap<TaskId, String>,
 }
 
@@ -219,7 +229,7 @@ impl Details {
                     .map(|task| log_details::of_task(&store, task)),
                 (None, Err(_)) => None,
             };
-            let own = found.unwrap_or_default();
+            let own = found.filter(|_| !self.is_hidden).unwrap_or_default();
             let all = if self.context {
                 log_details::with_context(own, line)
             } else {

@@ -14,6 +14,7 @@ use http::StatusCode;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use wsw_api::access::{self, Role};
 use wsw_api::control::Write;
 use wsw_api::entry::Outcome;
 use wsw_api::event::Kind;
@@ -32,7 +33,7 @@ const RESERVED: [&str; 2] = [predefined::NONE, "default"];
 
 /// Finds a network that a user created on this node, by id, name or the unique beginning of its id.
 pub fn find_local(call: &Call, text: &str) -> Option<LocalNetwork> {
-    resolve::local_network(call.backend.local_networks(), text)
+    resolve::local_network(call.local_networks(), text)
 }
 
 /// Returns the networks that this node's running containers are in.
@@ -47,7 +48,7 @@ fn in_use(call: &Call) -> BTreeSet<NetworkId> {
 /// this node knows of the network, else "not found". Compose creates a network only after that
 /// answer, and `docker inspect` continues with other kinds of objects, also without a leader.
 pub async fn unavailable(call: &Call, cause: ApiError) -> ApiError {
-    let is_known = match call.backend.known().await {
+    let is_known = match call.known().await {
         Ok(store) => {
             let error = resolve::network(&store, &call.name).err();
             error.is_none_or(|error| error.status != StatusCode::NOT_FOUND)
@@ -87,7 +88,7 @@ pub async fn list(call: Call) -> Answer {
     let is_search = filters.get("name").chain(filters.get("id")).count() > 0;
     if let Err(cause) = &store
         && is_search
-        && let Ok(stale) = call.backend.known().await
+        && let Ok(stale) = call.known().await
         && stale
             .networks()
             .any(|found| matches(&network::write(found), &filters))
@@ -109,7 +110,7 @@ pub async fn list(call: Call) -> Answer {
     } else {
         Vec::new()
     };
-    let local = call.backend.local_networks();
+    let local = call.local_networks();
     let used = if dangling.is_some() && !local.is_empty() {
         in_use(&call)
     } else {
@@ -292,7 +293,7 @@ pub(super) async fn check_new(call: &Call, spec: &NetworkSpec) -> Result<(), Api
     }
     let store = match call.view().await {
         Ok(store) => Some(store),
-        Err(_) => call.backend.known().await.ok(),
+        Err(_) => call.known().await.ok(),
     };
     let mut own = own(call, store.as_ref()).into_iter();
     let is_own = own.any(|own| own.name.as_deref() == Some(name));
@@ -322,10 +323,15 @@ pub async fn create(mut call: Call) -> Answer {
         options.extend(body.options.take().unwrap_or_default());
         body.options = Some(options);
     }
-    let spec = network::read(body)?;
+    let mut spec = network::read(body)?;
+    super::ownership::label(&call, access::Kind::Network, &mut spec.annotations)?;
     check_new(&call, &spec).await?;
     let warning = wsw_api::network_options::check(&spec)?.join("; ");
     if spec.scope == NetworkScope::Local {
+        if let Some(user) = &call.user {
+            user.require(Role::Admin, "a network without --driver overlay")?;
+        }
+        call.trail.begin().await?;
         let made = call.backend.local_network_create(spec).await?;
         return created(made.id, warning);
     }
@@ -334,7 +340,6 @@ pub async fn create(mut call: Call) -> Answer {
         call.view().await?.require(Feature::NodeNetworks)?;
     }
     match call
-        .backend
         .write(Write::CreateNetwork {
             spec: Box::new(spec),
         })
@@ -367,7 +372,7 @@ pub async fn remove(call: Call) -> Answer {
         Err(cause) => return Err(unavailable(&call, cause).await),
     };
     let id = resolve::network(&store, &call.name)?.id;
-    call.backend.write(Write::RemoveNetwork { id }).await?;
+    call.write(Write::RemoveNetwork { id }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
@@ -415,7 +420,7 @@ pub async fn prune(call: Call) -> Answer {
     };
     for found in of_swarm.iter().filter(|found| is_unused(found)) {
         let write = Write::RemoveNetwork { id: found.id };
-        match call.backend.write(write).await {
+        match call.write(write).await {
             Ok(_) => deleted.push(found.name().to_owned()),
             Err(error) if is_passed_over(&error) => {}
             Err(error) => return Err(error.into()),

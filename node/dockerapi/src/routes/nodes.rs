@@ -63,13 +63,12 @@ pub async fn update(mut call: Call) -> Answer {
     let spec = node::read(call.json::<NodeSpec>().await?)?;
     let store = call.view().await?;
     let id = resolve::node(&store, &*call.backend, &call.name)?.id;
-    call.backend
-        .write(Write::UpdateNode {
-            id,
-            version,
-            spec: Box::new(spec),
-        })
-        .await?;
+    call.write(Write::UpdateNode {
+        id,
+        version,
+        spec: Box::new(spec),
+    })
+    .await?;
     call::empty()
 }
 
@@ -77,11 +76,10 @@ pub async fn update(mut call: Call) -> Answer {
 pub async fn remove(call: Call) -> Answer {
     let store = call.view().await?;
     let id = resolve::node(&store, &*call.backend, &call.name)?.id;
-    call.backend
-        .write(Write::RemoveNode {
-            id,
-            force: call.query.flag("force"),
-        })
-        .await?;
+    call.write(Write::RemoveNode {
+        id,
+        force: call.query.flag("force"),
+    })
+    .await?;
     call::empty()
 }

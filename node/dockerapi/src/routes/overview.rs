@@ -55,7 +55,7 @@ struct MountRow<'a> {
 }
 
 pub async fn of_service(call: Call) -> Answer {
-    let store = call.backend.known().await?;
+    let store = call.known().await?;
     let service = resolve::service(&store, &call.name)?;
     let tasks = store.tasks_of_service(&service.id).map(|task| &**task);
     let (mut wanted, mut ended): (Vec<&Task>, Vec<&Task>) =

@@ -54,12 +54,9 @@ pub async fn inspect(call: Call, kind: PayloadKind) -> Answer {
 
 /// `POST /secrets/create`, `POST /configs/create`.
 pub async fn create(mut call: Call, kind: PayloadKind) -> Answer {
-    let spec = Box::new(read(&mut call, kind).await?);
-    match call
-        .backend
-        .write(Write::CreatePayload { kind, spec })
-        .await?
-    {
+    let mut spec = Box::new(read(&mut call, kind).await?);
+    super::ownership::label(&call, kind.into(), &mut spec.annotations)?;
+    match call.write(Write::CreatePayload { kind, spec }).await? {
         Outcome::PayloadCreated { id } => call::json(
             StatusCode::CREATED,
             &model::Created {
@@ -80,8 +77,7 @@ pub async fn update(mut call: Call, kind: PayloadKind) -> Answer {
     let version = call.query.version(kind.as_str())?;
     let spec = Box::new(read(&mut call, kind).await?);
     let id = resolve::payload(&call.view().await?, kind, &call.name)?.id;
-    call.backend
-        .write(Write::UpdatePayload { id, version, spec })
+    call.write(Write::UpdatePayload { id, version, spec })
         .await?;
     call::empty()
 }
@@ -89,7 +85,7 @@ pub async fn update(mut call: Call, kind: PayloadKind) -> Answer {
 /// `DELETE /secrets/{id}`, `DELETE /configs/{id}`.
 pub async fn remove(call: Call, kind: PayloadKind) -> Answer {
     let id = resolve::payload(&call.view().await?, kind, &call.name)?.id;
-    call.backend.write(Write::RemovePayload { id }).await?;
+    call.write(Write::RemovePayload { id }).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

@@ -2,6 +2,7 @@
 
 use crate::call::Call;
 use crate::error::Answer;
+use crate::picture::feed::Feed;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::StreamExt;
@@ -10,7 +11,10 @@ use std::convert::Infallible;
 
 /// `GET /wsw/picture`.
 pub async fn stream(call: Call) -> Answer {
-    let frames = call.picture.watch(&call.backend).await?;
+    let frames = match call.user.clone().filter(|user| !user.is_admin()) {
+        Some(user) => Feed::of(user).watch(&call.backend).await?,
+        None => call.picture.watch(&call.backend).await?,
+    };
     let body = Body::from_stream(frames.map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], body).into_response())
 }

@@ -114,7 +114,7 @@ fn advice(store: &Store, settings: &Settings) -> Vec<String> {
 
 /// `GET /wsw/problems`.
 pub async fn list(call: Call) -> Answer {
-    let (store, now) = (call.backend.known().await?, call.backend.now());
+    let (store, now) = (call.known().await?, call.backend.now());
     let (problems, settings) = (
         of(&call, &store).await,
         store.alert_settings().unwrap_or_default(),
@@ -164,7 +164,10 @@ pub async fn list(call: Call) -> Answer {
         ending: ending.collect(),
         receivers: settings.all().map(|(name, _)| name.to_owned()).collect(),
         mutes: mutes.map(mute).collect(),
-        advice: advice(&store, &settings),
+        // The settings are not in a user's part of the state.
+        advice: call
+            .restricted()
+            .map_or_else(|| advice(&store, &settings), |_| Vec::new()),
     })
 }
 
@@ -184,6 +187,6 @@ pub async fn mute(call: Call) -> Answer {
         period: period
             .ok_or_else(|| ApiError::invalid("for: use a duration that is not negative"))?,
     };
-    call.backend.write(write).await?;
+    call.write(write).await?;
     call::empty()
 }

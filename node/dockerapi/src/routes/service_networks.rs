@@ -12,7 +12,7 @@ use wsw_planner::Store;
 /// Adds the specs of the networks that each node sets up on its own, after [`resolve_targets`].
 pub async fn add_specs(call: &Call, task: &mut TaskSpec) -> Result<(), ApiError> {
     if !task.networks.is_empty() {
-        add_known_specs(&call.backend.known().await?, task);
+        add_known_specs(&call.known().await?, task);
     }
     Ok(())
 }

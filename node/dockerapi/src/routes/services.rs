@@ -8,8 +8,9 @@ use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
 use crate::names;
 use crate::resolve;
-use crate::routes::{gateway, payloads, service_networks};
+use crate::routes::{gateway, ownership, payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
+use wsw_api::access::Kind;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::feature::Feature;
@@ -98,6 +99,7 @@ pub async fn create(mut call: Call) -> Answer {
         spec.annotations.name =
             names::choose(rand::random(), |name| store.service_by_name(name).is_some());
     }
+    ownership::label(&call, Kind::Service, &mut spec.annotations)?;
     changed_settings::check(&spec.task, None)?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers)?;
@@ -108,7 +110,7 @@ pub async fn create(mut call: Call) -> Answer {
     }
     advice.extend(gateway::check_certificates(&call, None, &spec).await?);
     let write = Write::CreateService {
-        spec: Box::new(spec),
+        spec: Box::new(spec.clone()),
     };
     let write = match auth {
         Some(auth) => Write::WithRegistryAuth {
@@ -118,7 +120,7 @@ pub async fn create(mut call: Call) -> Answer {
         },
         None => write,
     };
-    match call.backend.write(write).await? {
+    match ownership::write_service(&call, &spec, write).await? {
         Outcome::ServiceCreated { id, mut warnings } => {
             warnings.extend(advice);
             let warnings = (!warnings.is_empty()).then_some(warnings);
@@ -195,7 +197,7 @@ pub async fn update(mut call: Call) -> Answer {
     let write = Write::UpdateService {
         id: current.id,
         version,
-        spec: Box::new(spec),
+        spec: Box::new(spec.clone()),
         rollback,
         is_scaling: auth.is_none() && call.query.get("registryAuthFrom").is_none(),
     };
@@ -204,7 +206,7 @@ pub async fn update(mut call: Call) -> Answer {
         auth,
         from,
     };
-    if let Outcome::Warnings(more) = call.backend.write(write).await? {
+    if let Outcome::Warnings(more) = ownership::write_service(&call, &spec, write).await? {
         warnings.extend(more);
     }
     call::ok(&model::Updated {
@@ -260,6 +262,6 @@ async fn resolve_names(call: &Call, body: &mut api::ServiceSpec) -> Result<bool,
 pub async fn remove(call: Call) -> Answer {
     let store = call.view().await?;
     let id = resolve::service(&store, &call.name)?.id;
-    call.backend.write(Write::RemoveService { id }).await?;
+    call.write(Write::RemoveService { id }).await?;
     call::empty()
 }

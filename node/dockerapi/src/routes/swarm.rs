@@ -97,7 +97,7 @@ pub async fn back_up(call: Call) -> Answer {
     // A leader of an earlier version could not read it.
     call.view().await?.require(Feature::SwarmBackups)?;
     let is_check = call.query.flag("check");
-    call.backend.write(Write::BackUpSwarm { is_check }).await?;
+    call.write(Write::BackUpSwarm { is_check }).await?;
     call::empty()
 }
 

@@ -39,14 +39,17 @@ pub async fn info(call: Call) -> Answer {
     call.takes_stale()?;
     let (store, trouble) = match call.view().await {
         Ok(store) => (Some(store), None),
-        Err(error) => (call.backend.known().await.ok(), Some(error.message)),
+        Err(error) => (call.known().await.ok(), Some(error.message)),
     };
-    let warnings = call.backend.warnings(call.query.flag("probe")).await;
     let mut local = call.backend.local();
-    local
-        .description
-        .problems
-        .extend(warnings.iter().map(Warning::for_info));
+    let problems = &mut local.description.problems;
+    if call.restricted().is_some() {
+        // They name the services of all stacks.
+        problems.clear();
+    } else {
+        let warnings = call.backend.warnings(call.query.flag("probe")).await;
+        problems.extend(warnings.iter().map(Warning::for_info));
+    }
     let info = system::info(&local, store.as_ref(), trouble.as_deref());
     // Clients before 1.50 print a warning when these fields are missing.
     let bridged = (call.version.minor < 50).then_some(true);

@@ -58,7 +58,7 @@ pub async fn of_node(call: Call) -> Answer {
 
 /// `GET /wsw/usage`: with `service=ID` that service's tasks and last hour, with `nodes=ID,ID` only those.
 pub async fn of_swarm(call: Call) -> Answer {
-    let store = call.backend.known().await?;
+    let store = call.known().await?;
     let service = call
         .query
         .get("service")
@@ -93,6 +93,12 @@ pub async fn of_swarm(call: Call) -> Answer {
         if let Ok(Ok(usage)) = answer {
             sum.add(*node, usage);
         }
+    }
+    if call.restricted().is_some() {
+        sum.services
+            .retain(|name, _| store.service_by_name(name).is_some());
+        sum.tasks
+            .retain(|id, _| id.parse().is_ok_and(|id| store.task(&id).is_some()));
     }
     sum.missing = relevant - sum.nodes.len();
     call::ok(&sum)

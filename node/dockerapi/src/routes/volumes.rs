@@ -3,10 +3,13 @@
 use crate::call::{self, Call};
 use crate::convert::volume;
 use crate::error::{Answer, ApiError};
+use crate::rule::Object;
 use crate::volume_store::{ANONYMOUS, Volume};
 use axum::response::IntoResponse;
 use http::StatusCode;
+use wsw_api::access::{self, Grant, Name};
 use wsw_api::event::Kind;
+use wsw_api::mount::LOCAL_DRIVER;
 use wsw_engine_types::volume::{Pruned, Volumes};
 
 /// Minor version from which a prune only removes anonymous volumes by default.
@@ -19,7 +22,11 @@ pub async fn list(call: Call) -> Answer {
         .filters(&["dangling", "driver", "label", "name"])?;
     let dangling = filters.bool("dangling")?;
     call.backend.ask_volume_plugins().await;
-    let found = call.backend.volumes();
+    let mut found = call.backend.volumes();
+    if call.restricted().is_some() {
+        let seen = call.view().await?;
+        found.retain(|one| seen.owner(&name(&one.name)).is_some());
+    }
     let shown = found
         .iter()
         .filter(|one| volume::matches(one, &filters, dangling))
@@ -28,6 +35,10 @@ pub async fn list(call: Call) -> Answer {
         volumes: shown.collect(),
         warnings: None,
     })
+}
+
+fn name(volume: &str) -> Name {
+    Name::new(access::Kind::Volume, volume)
 }
 
 fn find(call: &Call) -> Result<Volume, ApiError> {
@@ -47,6 +58,32 @@ pub async fn inspect(call: Call) -> Answer {
 /// `POST /volumes/create`.
 pub async fn create(mut call: Call) -> Answer {
     let new = volume::read(call.optional_json().await?.unwrap_or_default())?;
+    let whole = call.backend.local_state().unwrap_or_default();
+    let mut object = Object {
+        name: new.name.clone(),
+        stack: None,
+    };
+    if let Some(user) = call.restricted() {
+        if new.name.is_empty() {
+            return Err(ApiError::invalid("Name: a user's volume needs one"));
+        }
+        let stack = wsw_planner::access::stack_for(&whole, user, &name(&new.name))?;
+        object.stack = Some(stack.to_owned());
+        if !new.options.is_empty() || !["", LOCAL_DRIVER].contains(&new.driver.as_str()) {
+            wsw_planner::access::require(
+                &whole,
+                stack,
+                "volume driver or options",
+                Grant::Privileged,
+            )?;
+        }
+    }
+    call.trail.set_object(object);
+    // The volumes of a node's own clients need no leader.
+    if call.restricted().is_some() {
+        super::ownership::take(&call, &whole, name(&new.name)).await?;
+    }
+    call.trail.begin().await?;
     let made = call.backend.volume_create(new).await?;
     call::json(StatusCode::CREATED, &volume::write(&made, None))
 }

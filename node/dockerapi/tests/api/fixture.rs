@@ -174,6 +174,7 @@ impl Fixture {
             action,
             id,
             detail: String::new(),
+            stack: None,
             attributes: BTreeMap::from([("name".into(), name.into())]),
         };
         self.state.lock().past.push(event.clone());

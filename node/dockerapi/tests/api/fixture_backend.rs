@@ -16,6 +16,7 @@ use wsw_api::entry::{Change, Outcome};
 use wsw_api::event::{Event, Kind};
 use wsw_api::exec::NO_PAUSE;
 use wsw_api::files::{NO_FILES, PathStat};
+use wsw_api::id::UserId;
 use wsw_api::log::{self, Line, Stream};
 use wsw_api::log_stream::LogSelector;
 use wsw_api::metrics::{Format, Page};
@@ -33,6 +34,7 @@ use wsw_dockerapi::backend::{
     RawStream, RecoverRequest, RestoreRequest, SwarmState, WaitCondition,
 };
 use wsw_dockerapi::image_store::ProgressStream;
+use wsw_engine_types::access::AuditRecord;
 use wsw_planner::Store;
 
 /// moby's error.
@@ -204,7 +206,7 @@ impl Backend for Fixture {
         let tasks: Vec<_> = match of {
             LogSelector::Service(id) => store.tasks_of_service(&id).cloned().collect(),
             LogSelector::Task(id) => store.task(&id).cloned().into_iter().collect(),
-            LogSelector::Access(_) => Vec::new(),
+            LogSelector::Access(_) | LogSelector::Audit => Vec::new(),
         };
         let line = |task: &wsw_api::Task, stream: Stream, text: &str| Line {
             time: NOW,
@@ -244,7 +246,15 @@ impl Backend for Fixture {
         (self.clock)()
     }
 
-    async fn buildkit(&self) -> Result<Arc<dyn Buildkit>> {
+    fn local_state(&self) -> Option<Store> {
+        Some(self.store())
+    }
+
+    async fn audit(&self, _: TaskId, _: AuditRecord, _: bool) -> Result<()> {
+        Ok(())
+    }
+
+    async fn buildkit(&self, _: Option<UserId>) -> Result<Arc<dyn Buildkit>> {
         Ok(Arc::new(buildkit::Echo))
     }
 

@@ -110,6 +110,13 @@ impl Fixture {
             | Write::MuteAlerts { .. }
             | Write::BackUpSwarm { .. }
             | Write::EndSwarmBackup { .. }
+            | Write::AsUser { .. }
+            | Write::PutUser { .. }
+            | Write::RemoveUser { .. }
+            | Write::ChangeGrants { .. }
+            | Write::RemoveGrants { .. }
+            | Write::TakeNames { .. }
+            | Write::SetAccess(_)
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

@@ -122,6 +122,11 @@ async fn run(repository: &Repository, directory: &Path, words: &[&str]) -> Resul
     }
     command
         .envs(VARIABLES)
+        .envs(
+            repository
+                .is_https_only
+                .then_some(("GIT_ALLOW_PROTOCOL", "https")),
+        )
         .envs(login(repository))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())

@@ -178,7 +178,15 @@ pub(super) async fn build(
     progress: &ProgressSender,
 ) -> Option<Result<BuiltImage, Error>> {
     let mut all = candidates(node, std::slice::from_ref(&platform)).into_iter();
-    let other = all.find(|it| !worker_only::is_announced(&it.description))?;
+    // An earlier version would ignore the limits of a user's build.
+    let level = build
+        .options
+        .rules
+        .as_ref()
+        .map_or(0, |_| Feature::Access.level());
+    let other = all.find(|it| {
+        !worker_only::is_announced(&it.description) && announced(&it.description) >= level
+    })?;
     let host = &other.description.hostname;
     let Platform { os, architecture } = &platform;
     let note = format!("Building for {os}/{architecture} on node {host}");

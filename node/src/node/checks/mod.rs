@@ -25,10 +25,14 @@ pub(crate) fn of_worker(problem: &str) -> Option<Warning> {
     }
 }
 
-/// Problems of the receivers of logs.
-fn log_receivers(node: &Node) -> impl Iterator<Item = Warning> + use<> {
+/// Problems of the receivers of logs, of the audit log, and of the port for users.
+fn of_parts(node: &Node) -> impl Iterator<Item = Warning> + use<> {
     let receivers = node.shipper.problems().into_iter();
-    receivers.map(|it| Warning::new(it, "start the receiver; lines wait in the local files"))
+    let receivers =
+        receivers.map(|it| Warning::new(it, "start the receiver; lines wait in the local files"));
+    receivers
+        .chain(node.audit.warning())
+        .chain(node.port_problem.lock().clone())
 }
 
 /// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first.
@@ -44,7 +48,7 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<Warning> {
     all.extend(membership(node));
     all.extend(opened_ports(node));
     all.extend(node.probes.warnings());
-    all.extend(log_receivers(node));
+    all.extend(of_parts(node));
     all
 }
 

@@ -3,7 +3,7 @@
 //!
 //! Invariant: no text has a number that changes, or each check would be a write to the log.
 
-use super::log_receivers;
+use super::of_parts;
 use crate::node::Node;
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -63,8 +63,7 @@ pub(crate) async fn report(node: Weak<Node>, worker: Worker) {
             .map(|it| failing(&mut requests, it.routes))
             .unwrap_or_default();
         let Some(node) = node.upgrade() else { return };
-        let (disks, paths, receivers) =
-            (node.disks.clone(), node.paths.clone(), log_receivers(&node));
+        let (disks, paths, receivers) = (node.disks.clone(), node.paths.clone(), of_parts(&node));
         drop(node);
         let disks = tokio::task::spawn_blocking(move || disks.check(&paths)).await;
         let found = disks.into_iter().flatten().chain(receivers);

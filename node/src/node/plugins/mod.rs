@@ -144,6 +144,7 @@ impl Node {
             action,
             id: id.clone(),
             detail: String::new(),
+            stack: None,
             attributes: [("name".to_owned(), plugin.name.clone())].into(),
         });
     }

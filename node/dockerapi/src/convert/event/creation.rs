@@ -4,6 +4,7 @@
 use crate::convert::container::swarm_labels;
 use crate::convert::task::container_id;
 use std::collections::BTreeMap;
+use wsw_api::access::stack_of;
 use wsw_api::event::{Action, CopyStep, Event, ExecStep, Kind, TaskEvent, What};
 use wsw_api::mount::LOCAL_DRIVER;
 use wsw_api::reference::{repository, with_tag};
@@ -103,6 +104,7 @@ pub fn of_task(event: &TaskEvent) -> Event {
                 .map(|(key, value)| (key.to_owned(), value.to_string())),
         );
     }
+    let of_service = event.template.as_ref().filter(|_| !is_standalone);
     let detail_text = match &event.what {
         What::Exec {
             line,
@@ -118,6 +120,9 @@ pub fn of_task(event: &TaskEvent) -> Event {
         action,
         id: container_id(event.task),
         detail: detail_text,
+        stack: of_service
+            .and_then(|it| stack_of(&it.annotations.labels))
+            .map(str::to_owned),
         attributes,
     }
 }
@@ -136,6 +141,7 @@ pub fn of_volume(at: Time, action: Action, name: &str, details: &[(&str, String)
         action,
         id: name.to_owned(),
         detail: String::new(),
+        stack: None,
         attributes,
     }
 }
@@ -165,6 +171,7 @@ pub fn of_image(
         action,
         id: id.to_owned(),
         detail: String::new(),
+        stack: None,
         attributes,
     }
 }
@@ -188,6 +195,7 @@ pub fn of_network(
         action,
         id: network.to_owned(),
         detail: String::new(),
+        stack: None,
         attributes: attributes.into(),
     }
 }
@@ -201,6 +209,7 @@ pub fn of_prune(at: Time, kind: Kind, reclaimed: u64) -> Event {
         action: Action::Prune,
         id: String::new(),
         detail: String::new(),
+        stack: None,
         attributes,
     }
 }

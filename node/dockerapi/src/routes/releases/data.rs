@@ -48,7 +48,7 @@ struct Report {
 
 /// An anonymous volume with files that a container of Compose has. Compose would hand it to the next one.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Leftover {
+pub struct Leftover {
     /// Name of its service in a stack.
     service: String,
     container: String,
@@ -84,7 +84,7 @@ impl Leftover {
 }
 
 /// Asks nodes what they have of some data, and for the leftovers of Compose.
-pub(super) async fn ask(
+pub async fn ask(
     call: &Call,
     view: &Store,
     (data, nodes): (BTreeSet<Data>, BTreeSet<NodeId>),
@@ -166,6 +166,7 @@ async fn leftovers(call: &Call) -> Vec<Leftover> {
     all
 }
 
+/// The name of a volume may end with `*`.
 async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
     let tasks = call.backend.tasks();
     let running = tasks
@@ -182,7 +183,18 @@ async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
         });
     let running: Vec<_> = running.collect();
     let (mut all, deadline) = (Vec::new(), Instant::now() + SIZE_TIMEOUT);
-    for data in asked {
+    let expand = |data: &Data| match data.name().strip_suffix('*') {
+        Some(stem) if matches!(data, Data::Volume(_)) => {
+            let names = call.backend.volumes().into_iter().map(|volume| volume.name);
+            names
+                .filter(|name| name.starts_with(stem))
+                .map(Data::Volume)
+                .collect()
+        }
+        _ => vec![data.clone()],
+    };
+    let asked: Vec<Data> = asked.iter().flat_map(expand).collect();
+    for data in &asked {
         let mut found = Found::default();
         let path = match data {
             Data::Path(path) => PathBuf::from(path),

@@ -15,6 +15,7 @@ use crate::time::rfc3339;
 use futures_util::future::join_all;
 use std::collections::BTreeMap;
 use trial::Trial;
+use wsw_api::access::Role;
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::release::{DEFAULT_TIMEOUT, Release, State, Step};
@@ -43,7 +44,7 @@ pub async fn list(call: Call) -> Answer {
 
 /// `GET /wsw/releases`: the newest releases of all stacks, without their services.
 pub async fn latest(call: Call) -> Answer {
-    let view = call.backend.known().await?;
+    let view = call.known().await?;
     let mut all: Vec<_> = view
         .releases()
         .filter(|it| it.head.state != State::Staged)
@@ -93,11 +94,32 @@ pub async fn create(mut call: Call) -> Answer {
         message: without_value(error.message),
         ..error
     })?;
-    let view = call.view().await?;
+    let has_objects = !(request.services().is_empty()
+        && request.networks().is_empty()
+        && request.secrets().is_empty()
+        && request.configs().is_empty()
+        && request.kept().is_empty());
+    if let Some(user) = call
+        .user
+        .as_ref()
+        .filter(|_| has_objects || request.restores.is_none())
+    {
+        user.require(Role::Deploy, "a release")?;
+    }
+    // The whole state: ports, subnets and names are those of the swarm.
+    let view = call.backend.view().await?;
     let number = release::next_number(&view, &call.name)?;
     let mut warnings = images::pin(&call, &view, &mut request).await;
     let hints = images::hints(&call, &view, &request, &mut warnings).await;
     let trial = Trial::run(&call, &view, (&request, &hints)).await?;
+    if call.restricted().is_some() {
+        // Before anything is stored.
+        let head = head(&call, &view, &request, (number, &trial));
+        let (mut copy, now) = (view.clone(), call.backend.now());
+        for write in release::begin(&view, &head, &trial.parts) {
+            release::try_out(&mut copy, &call.as_user(write), now, &mut rand::random)?;
+        }
+    }
     let mut plan = trial.plan(&view, number);
     // After a failure, a release without changes records that the stack is as it is meant to be.
     if view
@@ -123,12 +145,26 @@ pub async fn create(mut call: Call) -> Answer {
     }
     let (view, trial) = store_objects(&call, view, trial, (&request, &hints)).await?;
     plan.warnings.extend(spread(&call, &view, &trial).await);
+    let head = head(&call, &view, &request, (number, &trial));
+    for write in release::begin(&view, &head, &trial.parts) {
+        call.write(write).await?;
+    }
+    call::ok(&plan)
+}
+
+fn head(
+    call: &Call,
+    view: &Store,
+    request: &ReleaseRequest,
+    (number, trial): (u64, &Trial),
+) -> Release {
     let restored = request.restores.and_then(|it| view.release(&call.name, it));
-    let head = Release {
+    let user = call.user.as_ref().map_or(request.user(), |user| &user.name);
+    Release {
         stack: call.name.clone(),
         number,
         id: rand::random(),
-        user: request.user().to_owned(),
+        user: user.to_owned(),
         commit: restored
             .map_or(request.commit(), |it| &it.head.commit)
             .to_owned(),
@@ -139,11 +175,7 @@ pub async fn create(mut call: Call) -> Answer {
         restores: request.restores,
         networks: trial.swaps.clone(),
         ..Release::default()
-    };
-    for write in release::begin(&view, &head, &trial.parts) {
-        call.backend.write(write).await?;
     }
-    call::ok(&plan)
 }
 
 fn changed(stack: &str) -> ApiError {
@@ -165,9 +197,9 @@ async fn store_objects(
         return Ok((view, trial));
     }
     for write in &trial.objects {
-        call.backend.write(write.clone()).await?;
+        call.write(write.clone()).await?;
     }
-    let after = call.view().await?;
+    let after = call.backend.view().await?;
     let again = Trial::run(call, &after, request).await?;
     if !again.objects.is_empty() || again.seen(&after) != trial.seen(&view) {
         return Err(changed(&call.name));
@@ -211,6 +243,6 @@ pub async fn prune(call: Call) -> Answer {
 async fn write(call: &Call, write: Write) -> Answer {
     // A leader of an earlier version could not read it.
     call.view().await?.require(Feature::Releases)?;
-    call.backend.write(write).await?;
+    call.write(write).await?;
     call::empty()
 }

@@ -1,6 +1,7 @@
 //! A release tried on a copy of the state, by the code that will decide about it: its objects, its
 //! services, and their differences to what runs.
 
+mod access;
 mod networks;
 
 use super::{data, images};
@@ -32,7 +33,7 @@ pub(super) type Request<'a> = (&'a ReleaseRequest, &'a BTreeMap<String, Hints>);
 /// Outcome of the trial.
 #[derive(Default)]
 pub(super) struct Trial {
-    /// Writes of networks, secrets, configs and claims.
+    /// Writes of networks, secrets, configs, names and claims.
     pub objects: Vec<Write>,
     pub parts: Vec<Arc<Part>>,
     pub swaps: Vec<NetworkSwap>,
@@ -60,6 +61,7 @@ impl Trial {
         (request, hints): Request<'_>,
     ) -> Result<Self, ApiError> {
         let (mut trial, mut copy) = (Self::default(), view.clone());
+        access::check_objects(call, view, request)?;
         trial.add_networks(call, &mut copy, request).await?;
         for (kind, all) in [
             (PayloadKind::Secret, request.secrets()),
@@ -87,6 +89,7 @@ impl Trial {
             }
         }
         trial.complete(call, view, (request, hints), &mut wanted);
+        trial.check_grants(call, &mut copy, &wanted).await?;
         for service in view.services().filter(|it| is_of(&it.spec, &call.name)) {
             let is_kept = request.kept().iter().any(|name| name == service.name());
             let spec = is_kept.then(|| ServiceSpec::clone(&service.spec));
@@ -224,6 +227,7 @@ impl Trial {
             );
         }
         for (name, node) in placed.claims {
+            self.take_left_behind(call, copy, &name)?;
             self.write(call, copy, Write::ClaimVolume { name, node })?;
         }
         self.data = placed
@@ -245,7 +249,8 @@ impl Trial {
     }
 
     fn write(&mut self, call: &Call, copy: &mut Store, write: Write) -> Result<(), ApiError> {
-        release::try_out(copy, &write, call.backend.now(), &mut rand::random)?;
+        let own = call.as_user(write.clone());
+        release::try_out(copy, &own, call.backend.now(), &mut rand::random)?;
         self.objects.push(write);
         Ok(())
     }
