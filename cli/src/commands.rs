@@ -6,12 +6,12 @@
 use super::{
     alert,
     args::{Arity, Command, Flag, check, common::go},
-    binary, completion,
+    audit, binary, completion,
     container::commands as container,
-    dashboard, deploy,
+    context, dashboard, deploy,
     example::EXAMPLE,
     image, kv, login, network, node, payload, plugin, port_forward, route, service, stack, swarm,
-    system, top, up, volume,
+    system, top, up, user, volume,
 };
 use wsw_api::worker_only::Part;
 
@@ -107,6 +107,7 @@ const TREE: Command = Command::group(
         Command::group("config", "Manage Swarm configs", payload::commands::CONFIG)
             .needs(Part::Manager),
         Command::group("container", "Manage containers", container::CONTAINER),
+        Command::group("context", "Manage contexts", context::CONTEXT),
         Command::group("image", "Manage images", image::commands::IMAGE),
         Command::group("kv", "Manage the swarm's key-value stores", kv::KV).needs(Part::Manager),
         Command::group("network", "Manage networks", network::commands::NETWORK),
@@ -125,6 +126,7 @@ const TREE: Command = Command::group(
         Command::group("stack", "Manage Swarm stacks", stack::commands::STACK).needs(Part::Manager),
         Command::group("swarm", "Manage Swarm", swarm::commands::SWARM),
         Command::group("system", "Manage the daemon", system::commands::SYSTEM),
+        Command::group("user", "Manage users and their roles", user::USER).needs(Part::Manager),
         Command::group("volume", "Manage volumes", volume::commands::VOLUME),
         Command::group(
             "completion",
@@ -132,6 +134,7 @@ const TREE: Command = Command::group(
             COMPLETION,
         ),
         container::ATTACH,
+        audit::AUDIT,
         image::commands::BUILD,
         container::COMMIT,
         container::CP,

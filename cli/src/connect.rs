@@ -7,7 +7,7 @@ use super::{
     args::Matches,
     binary,
     client::{Client, TlsFiles},
-    contexts,
+    context,
     errors::Error,
     settings,
 };
@@ -25,7 +25,7 @@ pub fn session(root: &Matches) -> Result<Session, Error> {
     }
     let (host, tls) = match context(root) {
         Some(name) => {
-            let found = contexts::find(&name)?;
+            let found = context::find(&name)?;
             (found.host, found.tls)
         }
         None => {
@@ -48,6 +48,13 @@ pub fn session(root: &Matches) -> Result<Session, Error> {
         client: Rc::new(Client::new(host.clone(), tls.as_ref())?),
         host,
     })
+}
+
+/// Returns a session for a command that talks to no daemon, so that a missing context is no error.
+pub fn unused() -> Result<Session, Error> {
+    let host = "unix:///dev/null".to_owned();
+    let client = Rc::new(Client::new(host.clone(), None)?);
+    Ok(Session { client, host })
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -84,7 +91,7 @@ fn context(root: &Matches) -> Option<String> {
         }
         None => variable("DOCKER_CONTEXT").or_else(current),
     };
-    name.filter(|name| name != contexts::DEFAULT)
+    name.filter(|name| name != context::DEFAULT)
 }
 
 /// Returns the files for TLS; none without `--tls`, `--tlsverify` and their variables.

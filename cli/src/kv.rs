@@ -6,7 +6,7 @@ use crate::{
     client::escape,
     confirm,
     errors::Error,
-    format::table,
+    format::table::{self, printable},
     output,
     stream::Reader,
     template::Val,
@@ -88,14 +88,6 @@ fn value_path(matches: &Matches, key: &str) -> (String, [(&'static str, String);
     let bucket = matches.text("bucket").unwrap_or(DEFAULT_BUCKET);
     let query = [("bucket", bucket.to_owned()), ("key", key.to_owned())];
     (store_path(&matches.args[0]) + "/value", query)
-}
-
-/// Guests choose the names, so their control characters do not reach a terminal.
-fn printable(name: &str) -> Val {
-    match name.contains(char::is_control) {
-        true => Val::from(format!("{name:?}")),
-        false => Val::from(name),
-    }
 }
 
 async fn ls(session: Session, matches: Matches) -> Result<(), Error> {

@@ -6,6 +6,7 @@
 
 mod alert;
 pub mod args;
+mod audit;
 mod binary;
 mod client;
 mod commands;
@@ -14,7 +15,7 @@ mod compose;
 mod confirm;
 mod connect;
 mod container;
-mod contexts;
+mod context;
 mod credentials;
 mod dashboard;
 mod deploy;
@@ -59,6 +60,7 @@ mod top;
 mod topics;
 mod up;
 mod upload;
+mod user;
 mod volume;
 mod wrap;
 
@@ -123,7 +125,10 @@ fn execute(
     {
         settings::use_directory(directory);
     }
-    let session = connect::session(root)?;
+    let session = match command.is_offline {
+        true => connect::unused()?,
+        false => connect::session(root)?,
+    };
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;

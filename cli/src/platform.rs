@@ -1,10 +1,10 @@
 //! Calls of the operating system: sockets, terminals, signals and owners of files. They work on Linux and
 //! macOS.
 
-use std::fs::{DirBuilder, File, FileType, Metadata};
+use std::fs::{DirBuilder, File, FileType, Metadata, Permissions};
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, fchown};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -27,6 +27,16 @@ const FORWARDED: [(&str, SignalKind); 4] = [
 /// Connects to the daemon's socket.
 pub async fn connect(socket: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(socket).await
+}
+
+/// Keeps other users from the file that standard output is redirected to. Some file systems have no modes.
+pub fn make_output_private() {
+    let file = io::stdout().as_fd().try_clone_to_owned().map(File::from);
+    if let Ok(file) = file
+        && file.metadata().is_ok_and(|it| it.is_file())
+    {
+        let _ = file.set_permissions(Permissions::from_mode(0o600));
+    }
 }
 
 /// Returns the window size of the terminal at standard input.

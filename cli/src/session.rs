@@ -2,9 +2,12 @@
 
 use std::rc::Rc;
 
-use wsw_engine_types::system::Info;
+use wsw_engine_types::{access::UserSummary, system::Info};
 
-use crate::{client::Client, errors::Error};
+use crate::{
+    client::{Client, Host},
+    errors::Error,
+};
 
 #[derive(Clone)]
 pub struct Session {
@@ -14,6 +17,21 @@ pub struct Session {
 }
 
 impl Session {
+    /// Returns the client's user, if it has a role in some stacks only.
+    pub async fn restricted_user(&self) -> Result<Option<UserSummary>, Error> {
+        if !matches!(self.client.host(), Host::Tcp(_)) {
+            return Ok(None);
+        }
+        match self.client.get::<UserSummary>("/wsw/user", &[]).await {
+            Ok(user) => Ok(Some(user).filter(|user| !user.stacks.is_empty())),
+            // An earlier version, or a build without users.
+            Err(Error::Daemon {
+                status: 404 | 501, ..
+            }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Describes the daemon, which has to be a manager.
     pub async fn manager(&self) -> Result<Info, Error> {
         let info: Info = self.client.get("/info", &[]).await?;

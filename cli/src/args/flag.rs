@@ -137,6 +137,8 @@ pub struct Command {
     pub run: Option<Run>,
     pub subs: &'static [Command],
     pub hidden: bool,
+    /// It does not use the selected daemon.
+    pub is_offline: bool,
     /// The part that it needs, if this build lacks it.
     pub absent: Option<Part>,
 }
@@ -157,6 +159,7 @@ impl Command {
             run: None,
             subs,
             hidden: false,
+            is_offline: false,
             absent: None,
         }
     }
@@ -218,6 +221,11 @@ impl Command {
             absent: Some(part),
             ..Command::group(self.name, self.about, &[])
         }
+    }
+
+    pub const fn offline(mut self) -> Self {
+        self.is_offline = true;
+        self
     }
 
     pub const fn rest_is_command(mut self) -> Self {

@@ -14,6 +14,25 @@ pub fn timestamp(text: &str) -> Result<String, String> {
     read(text, local_now())
 }
 
+/// Like [`timestamp`], for wsw's own commands, which also take a number of days.
+pub fn timestamp_with_days(text: &str) -> Result<String, String> {
+    timestamp(&period(text).map_or_else(|| text.to_owned(), |nanos| format!("{nanos}ns")))
+}
+
+/// Reads a positive duration of Go, or a number of days such as `90d`, as nanoseconds.
+pub fn period(text: &str) -> Option<u64> {
+    let nanos = match text.strip_suffix('d') {
+        Some(days) => values::duration(&format!("{days}h"))?.checked_mul(24)?,
+        None => values::duration(text)?,
+    };
+    (nanos > 0 && i64::try_from(nanos).is_ok()).then_some(nanos)
+}
+
+pub fn check_period(text: &str) -> Result<(), String> {
+    let why = || "use a duration such as 12h or 90d".to_owned();
+    period(text).map(drop).ok_or_else(why)
+}
+
 /// Converts the time in a filter to Unix seconds, which every daemon understands. A duration stays:
 /// the daemon subtracts it from its own clock.
 pub fn in_filter(text: &str) -> String {

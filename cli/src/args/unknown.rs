@@ -20,9 +20,9 @@ const NOT_YET: &[(&str, &[&str], &str)] = &[
         "Images are built with wsw build; Docker's plugin buildx works with this daemon, too",
     ),
     (
-        "",
-        &["context"],
-        "Contexts are made with docker context create: wsw --context NAME uses them",
+        "context",
+        &["create", "export", "inspect", "show", "update", "use"],
+        "This is a command of docker; wsw --context NAME and DOCKER_CONTEXT use its contexts",
     ),
     (
         "plugin",

@@ -249,6 +249,9 @@ impl Builder<'_> {
     async fn start(&self, build: &Build) -> Result<(Response<Incoming>, u64), Error> {
         let mut query = build.query.clone();
         query.extend(build.images.iter().map(|image| ("t", image.clone())));
+        if !build.contexts.is_empty() {
+            query.push(("wswimages", json!(build.contexts).to_string()));
+        }
         let platforms = Some(&build.platforms).filter(|it| !it.is_empty());
         query.push(("platform", platforms.unwrap_or(&self.platforms).join(",")));
         for (name, flag) in [("pull", "pull"), ("nocache", "no-cache")] {

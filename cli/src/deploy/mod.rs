@@ -9,6 +9,7 @@ mod build;
 mod files_image;
 mod fill;
 pub mod history;
+mod own_images;
 mod plan;
 mod release;
 mod translate;
@@ -84,6 +85,7 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         return output::line(&format!("{:#}", project.model).replace('$', "$$"));
     }
     let info = session.manager().await?;
+    check_role(&session, &project.name).await?;
     let is_local = cfg!(target_os = "linux") && matches!(session.client.host(), Host::Unix(_));
     let node = is_local.then(|| info.swarm().node_id());
     let earlier = fill::earlier(&session, &project.name).await?;
@@ -96,6 +98,7 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .collect();
     output::line(&format!("Project {} ({})", project.name, files.join(", ")))?;
     release::warn(&stack.warnings);
+    own_images::rename(&session, &project.name, &mut stack).await?;
     build::all(&session, &matches, &mut stack).await?;
     for service in stack.request.services.iter_mut().flatten() {
         service.pull = Some(service.pull() || matches.on("pull"));
@@ -106,6 +109,21 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     }
     stack.request.commit = commit(&project.directory);
     release::run(&session, &project.name, stack, &matches, !matches.on("yes")).await
+}
+
+/// Refuses a user at once, and not in the words of the first build.
+async fn check_role(session: &Session, stack: &str) -> Result<(), Error> {
+    match session.restricted_user().await? {
+        Some(user) if user.role != "deploy" || !user.stacks.iter().any(|it| it == stack) => {
+            Err(Error::Plain(format!(
+                "stack {stack} needs the role deploy, and user {} has the role {} in {}",
+                user.name,
+                user.role,
+                user.stacks.join(", ")
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Shortens a path within the project.

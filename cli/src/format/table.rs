@@ -82,6 +82,14 @@ pub fn align(text: &str, minwidth: usize, padding: usize) -> String {
         .unwrap_or_default()
 }
 
+/// Quotes a text of a guest or another user if it has control characters, which must not reach a terminal.
+pub fn printable(text: &str) -> Val {
+    match text.contains(char::is_control) {
+        true => Val::from(format!("{text:?}")),
+        false => Val::from(text),
+    }
+}
+
 /// Formats the column `Labels`.
 pub fn label_list(labels: &Map) -> Val {
     let mut pairs: Vec<_> = labels

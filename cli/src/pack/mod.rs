@@ -5,8 +5,11 @@
 //! nothing. The file is only examined as far as the format requires (module or component); the
 //! daemon decides whether it can run.
 
+mod built;
 mod spin;
 mod spin_files;
+
+pub use built::for_service;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

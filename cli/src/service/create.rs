@@ -81,7 +81,7 @@ async fn build(
     let configs = reference::resolve(session, PayloadKind::Config, configs).await?;
     reference::attach(container, secrets, configs);
     let image = if pack::is_path(image) {
-        pack::load(session, image).await?.image
+        pack::for_service(session, image, matches.text_or("name", "")).await?
     } else {
         normalize(image)
     };

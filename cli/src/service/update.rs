@@ -55,7 +55,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .await?;
         if let Some(image) = matches.text("image") {
             let image = if pack::is_path(image) {
-                pack::load(&session, image).await?.image
+                pack::for_service(&session, image, service.current.spec().name()).await?
             } else {
                 normalize(image)
             };

@@ -1,6 +1,6 @@
 //! The table of `wsw stack`'s commands.
 
-use super::flags;
+use super::{flags, grants};
 use crate::args::{
     Arity, Command, Flag,
     common::{FILTER, FORMAT, LIST, go},
@@ -32,6 +32,8 @@ pub const STACK: &[Command] = &[
     )
     .flags(&[flags::DEPLOY])
     .aliases(&["up"], &["stack deploy", "stack up"]),
+    grants::GRANT,
+    grants::GRANTS,
     history::HISTORY,
     Command::leaf(
         "ls",
@@ -50,6 +52,7 @@ pub const STACK: &[Command] = &[
         go!(super::ps),
     )
     .flags(&[STACK_TASKS]),
+    grants::REVOKE,
     Command::leaf(
         "rm",
         "[OPTIONS] STACK [STACK...]",

@@ -5,6 +5,7 @@ mod automation;
 pub mod commands;
 mod deploy;
 mod flags;
+mod grants;
 mod list;
 mod objects;
 mod remove;

@@ -94,4 +94,10 @@ pub const UPDATE: Command = Command::leaf(
     Arity::None,
     go!(super::update),
 )
-.flags(&[flags::UPDATE, flags::BACKUPS, flags::SPEC, flags::CA_SPEC]);
+.flags(&[
+    flags::UPDATE,
+    super::access::FLAGS,
+    flags::BACKUPS,
+    flags::SPEC,
+    flags::CA_SPEC,
+]);

@@ -1,5 +1,6 @@
 //! `wsw swarm`.
 
+mod access;
 mod backup;
 mod ca;
 pub mod commands;

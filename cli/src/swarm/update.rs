@@ -2,7 +2,7 @@
 
 use wsw_engine_types::swarm::Swarm;
 
-use super::{commands::UPDATE, flags, repository, unlock};
+use super::{access, commands::UPDATE, flags, repository, unlock};
 use crate::{
     Session,
     args::{Matches, help::help},
@@ -22,6 +22,10 @@ pub struct Rotate {
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.changed_flags().next().is_none() {
         return output::print(&help(&UPDATE, "wsw swarm update"));
+    }
+    access::update(&session, &matches).await?;
+    if matches.changed_flags().all(access::is_own) {
+        return output::line("Swarm updated.");
     }
     let before = rewrite(&session, Rotate::default(), |swarm| {
         let root = swarm.current.tls().trust_root().to_owned();

@@ -49,7 +49,12 @@ pub async fn run(session: Session, _matches: Matches) -> Result<(), Error> {
     }
     let is_well = warnings.is_empty() && swarm.problems.is_empty();
     if is_well {
-        output::line(&format!("No problems found on {}.", info.name()))?;
+        output::line(&match session.restricted_user().await? {
+            Some(_) => {
+                "No problems found in your stacks. Those of nodes are for administrators.".into()
+            }
+            None => format!("No problems found on {}.", info.name()),
+        })?;
     }
     for advice in &swarm.advice {
         output::line(&format!("Advice: {}", harmless(advice)))?;

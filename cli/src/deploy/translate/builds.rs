@@ -207,11 +207,6 @@ impl Translation<'_> {
             let refused = |why: String| given.refused(&format!("additional_contexts.{name}"), &why);
             build.contexts.insert(name.clone(), image.map_err(refused)?);
         }
-        if !build.contexts.is_empty() {
-            build
-                .query
-                .push(("wswimages", json!(build.contexts).to_string()));
-        }
         self.without_effect(&mut given, WITHOUT_EFFECT);
         given.finish()?;
         self.add_build(build);
@@ -230,8 +225,8 @@ impl Translation<'_> {
     /// Adds a build, or its names to an equal one.
     pub(super) fn add_build(&mut self, new: Build) {
         let is_equal = |it: &&mut Build| {
-            (&it.source, &it.platforms, &it.query, &it.secrets)
-                == (&new.source, &new.platforms, &new.query, &new.secrets)
+            (&it.source, &it.platforms, &it.query) == (&new.source, &new.platforms, &new.query)
+                && (&it.secrets, &it.contexts) == (&new.secrets, &new.contexts)
         };
         match self.builds.iter_mut().find(is_equal) {
             Some(build) => {
