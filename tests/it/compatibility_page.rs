@@ -103,7 +103,7 @@ fn lists_every_route() {
     let entry = |line: &str| {
         let (route, action) = line.trim().split_once(" => ")?;
         let (method, path) = route.split_once(' ')?;
-        let route = plain(&format!("{method} {}", path.trim_matches('"')));
+        let route = plain(&format!("{method} {}", path.split('"').nth(1)?));
         Some((route, !action.starts_with('[')))
     };
     let served: BTreeSet<(String, bool)> = tables.flat_map(str::lines).filter_map(entry).collect();

@@ -203,39 +203,72 @@ fn create_external_objects(node: &Node, model: &Value) {
 mod long {
     use super::*;
 
-    #[test]
-    fn public_files_are_accepted_over_ssh() {
+    fn files() -> Prerequisite<'static> {
         let list = std::env::var("WSW_COMPOSE_FILES").unwrap_or_default();
-        require!(Prerequisite::Path(
-            list.clone().into(),
-            "set WSW_COMPOSE_FILES"
-        ));
-        let list = std::fs::read_to_string(list).unwrap();
-        let files: Vec<&str> = list.lines().collect();
-        let node = &Node::swarm_with(Setup {
+        Prerequisite::Path(list.into(), "set WSW_COMPOSE_FILES")
+    }
+
+    fn swarm() -> Node {
+        let node = Node::swarm_with(Setup {
             // No registry is asked.
             proxy: Some("http://127.0.0.1:1".into()),
             ..Setup::default()
         });
-        ssh::programs(node, &["wsw"]);
-        // Most of the time passes between the attempts to reach one.
-        let all: Vec<_> = std::thread::scope(|scope| {
+        ssh::programs(&node, &["wsw"]);
+        node
+    }
+
+    /// Judges all files at once: most of the time passes between the attempts to reach a registry.
+    fn judge_all<T: Send>(judge: impl Fn(&str) -> Option<T> + Sync) -> Vec<T> {
+        let list = std::fs::read_to_string(std::env::var("WSW_COMPOSE_FILES").unwrap()).unwrap();
+        let files: Vec<&str> = list.lines().collect();
+        std::thread::scope(|scope| {
+            let each = |part: &[&str]| Vec::from_iter(part.iter().filter_map(|file| judge(file)));
             let parts = files.chunks(files.len().div_ceil(32));
-            let threads: Vec<_> = parts
-                .map(|part| {
-                    scope.spawn(move || {
-                        Vec::from_iter(part.iter().filter_map(|file| judge(node, file)))
-                    })
-                })
-                .collect();
+            let threads = Vec::from_iter(parts.map(|part| scope.spawn(move || each(part))));
             threads
                 .into_iter()
                 .flat_map(|it| it.join().unwrap())
                 .collect()
-        });
+        })
+    }
+
+    #[test]
+    fn public_files_are_accepted_over_ssh() {
+        require!(files());
+        let node = &swarm();
+        let all = judge_all(|file| judge(node, file));
         let (valid, equal) = (all.len(), all.iter().filter(|it| it.0).count());
         let accepted = all.iter().filter(|it| it.1).count();
         println!("of {valid} valid files: {equal} resolved equally, {accepted} accepted");
         assert!(accepted * 100 >= valid * 98);
+    }
+
+    #[test]
+    fn public_files_need_only_hosts_and_ports_of_a_user() {
+        require!(files());
+        let node = &swarm();
+        let grants = "--host * --port 1-65535 --port 1-65535/udp";
+        node.line(&format!("stack grant shop {grants}")).ok();
+        node.serve_users();
+        let ana = node.user("ana --role deploy --stack shop");
+        let refusals = judge_all(|file| {
+            let directory = Path::new(file).parent()?;
+            let plan = |mut command: Command, stack| {
+                command.args(["-p", stack, "-f", file]);
+                run(command.current_dir(directory).env("PWD", directory))
+            };
+            let as_root = plan(ssh::client(node, &["deploy", "--dry-run"]), "app");
+            let as_user =
+                (as_root.code == 0).then(|| plan(ana.command("deploy --dry-run"), "shop"))?;
+            let why = as_user.err.lines().last().filter(|_| as_user.code != 0);
+            Some(why.map(|why| format!("refused {file}: {why}")))
+        });
+        let accepted = refusals.iter().filter(|it| it.is_none()).count();
+        println!("of {} files of root: {accepted} accepted", refusals.len());
+        let needs_host = |why: &&String| why.contains("--bind") || why.contains("--privileged");
+        let (of_host, others): (Vec<_>, Vec<_>) = refusals.iter().flatten().partition(needs_host);
+        of_host.iter().for_each(|it| println!("{it}"));
+        assert!(others.is_empty(), "{others:#?}");
     }
 }

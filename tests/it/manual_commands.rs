@@ -21,7 +21,13 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 25] = [
+const PARSED_ONLY: [(&str, &str); 31] = [
+    ("--api-port", "needs a fixed port; `strict/access` runs it"),
+    ("wsw stack grant", "would bind the stack of other pages"),
+    ("wsw user ", "follows those"),
+    ("wsw context import", "follows those"),
+    ("--context prod", "follows those"),
+    ("--audit-driver", "would send to other machines"),
     (
         "/var/lib/docker/",
         "needs dockerd; `moving_manual.rs` runs it",

@@ -2,7 +2,7 @@
 //! malformed requests included.
 
 use super::wait::{WAIT_TIMEOUT, until};
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
@@ -129,6 +129,48 @@ pub fn get_from(address: SocketAddr, path: &str) -> Result<Response, String> {
     over_tcp(address, "GET", path, &[]).map_err(|error| format!("GET {path} of {address}: {error}"))
 }
 
+/// Sends a request on this connection. Of an answer without a length it reads the head only.
+pub fn without_stream(
+    stream: &mut (impl Read + Write),
+    method: &str,
+    path: &str,
+    body: &[u8],
+) -> std::io::Result<Response> {
+    send(stream, method, path, &[], body)?;
+    let (mut reader, mut head) = (BufReader::new(stream), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        if reader.read_line(&mut head)? == 0 {
+            return Err(std::io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    let status = head.split(' ').nth(1).and_then(|it| it.parse().ok());
+    let (status, body) = (status.expect("it is HTTP"), String::new());
+    let mut answer = Response { status, head, body };
+    let length = answer.header("content-length").filter(|_| method != "HEAD");
+    let mut body = vec![0; length.map_or(0, |it| it.parse().expect("it is a number"))];
+    reader.read_exact(&mut body)?;
+    answer.body = String::from_utf8_lossy(&body).into_owned();
+    Ok(answer)
+}
+
+fn send(
+    stream: &mut impl Write,
+    method: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &[u8],
+) -> std::io::Result<()> {
+    let line = |(name, value): &(&str, &str)| format!("{name}: {value}\r\n");
+    let headers: String = headers.iter().map(line).collect();
+    let head = format!(
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
+    stream.write_all(head.as_bytes())?;
+    stream.write_all(body)?;
+    stream.flush()
+}
+
 fn exchange(
     stream: &mut (impl Read + Write),
     method: &str,
@@ -136,18 +178,9 @@ fn exchange(
     headers: &[(&str, &str)],
     body: &[u8],
 ) -> std::io::Result<Response> {
-    let line = |(name, value): &(&str, &str)| format!("{name}: {value}\r\n");
-    let headers: String = headers.iter().map(line).collect();
-    let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n{headers}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
     // A server that rejects the body may close before reading all of it. Its response counts, not
     // the broken pipe.
-    let sent = stream
-        .write_all(head.as_bytes())
-        .and_then(|()| stream.write_all(body))
-        .and_then(|()| stream.flush());
+    let sent = send(stream, method, path, headers, body);
     let mut bytes = Vec::new();
     let received = stream.read_to_end(&mut bytes);
     parse(&bytes, method == "HEAD").ok_or_else(|| {

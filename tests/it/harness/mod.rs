@@ -45,6 +45,7 @@ pub mod shop;
 pub mod spin;
 pub mod ssh;
 mod stateful;
+pub mod team;
 mod terminal;
 pub mod untrusted_peer;
 mod user;

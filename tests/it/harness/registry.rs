@@ -284,6 +284,8 @@ impl Authority {
         let mut params = rcgen::CertificateParams::new(Vec::<String>::new())
             .expect("an empty list of names is valid");
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        // OpenSSL takes a certificate with its issuer's name for a self-signed one.
+        (params.distinguished_name).push(rcgen::DnType::CommonName, "authority");
         let pem = params.self_signed(&key).expect("it can sign").pem();
         Self {
             issuer: rcgen::Issuer::new(params, key),

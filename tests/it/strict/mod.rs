@@ -1,5 +1,6 @@
 //! Tests of lost data, lost requests and isolation. They get no second try: a single failure counts.
 
+mod access;
 mod api_tls;
 mod autolock;
 mod autoscale;

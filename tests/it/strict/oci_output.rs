@@ -6,6 +6,7 @@ use crate::harness::{Follow, Node, Root, WSW, clients, require, run, run_with_in
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+use wsw_api::access::ACTIONS_LOG;
 
 fn only(node: &Node) -> String {
     node.wsw(&["ps", "-q", "--no-trunc"]).ok().trim().to_owned()
@@ -57,6 +58,7 @@ fn followers_get_the_last_line() {
                     .expect("the directory is there")
                     .flatten()
                     .filter(|entry| entry.path().is_file())
+                    .filter(|entry| entry.file_name() != *format!("{ACTIONS_LOG}.log"))
                     .count()
             },
             |left| *left == 0,

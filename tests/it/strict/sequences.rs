@@ -6,6 +6,7 @@
 
 mod commands;
 mod operator;
+mod users;
 
 use crate::harness::overlay::tun;
 use crate::harness::programs::programs;

@@ -4,7 +4,7 @@
 //! replace data tells the volume's client, as `restore` does.
 
 use super::operator::{File, NAMES, Operator, PATIENCE, Service, VOLUMES};
-use crate::harness::WAIT_TIMEOUT;
+use crate::harness::{WAIT_TIMEOUT, until};
 use std::time::Duration;
 
 /// Weight and effect.
@@ -38,6 +38,7 @@ pub const COMMANDS: &[Command] = &[
     (1, other_secret),
     (2, run_once),
     (2, export_and_import),
+    (1, withdraw_grant),
 ];
 
 pub const FAULTS: &[Command] = &[(12, |_| {}), (2, cut), (2, kill_daemon), (1, lose_power)];
@@ -109,6 +110,19 @@ fn other_secret(it: &mut Operator) {
     deploy(it, it.file);
 }
 
+/// The service `web` needs this grant. Its user tries a new version without it.
+fn withdraw_grant(it: &mut Operator) {
+    it.wsw("stack revoke app --port 8000-8010");
+    new_version(it);
+    it.wsw("audit --stack app");
+    until("the grant", || {
+        match it.wsw("stack grant app --port 8000-8010") {
+            run if run.code == 0 => Ok(()),
+            run => Err(run.err),
+        }
+    });
+}
+
 fn run_once(it: &mut Operator) {
     let line = format!("service run --entrypoint true app_db{}", it.file.db.name);
     it.type_on(0, &line, Duration::from_secs(5));
@@ -134,6 +148,7 @@ fn service(it: &mut Operator) -> String {
     let mut names: Vec<_> = all
         .iter()
         .filter_map(|it| it["Spec"]["Name"].as_str())
+        .filter(|name| name.starts_with("app_"))
         .collect();
     names.sort_unstable();
     let name = names.get(it.dice.below(names.len()));

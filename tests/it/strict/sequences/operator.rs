@@ -3,6 +3,7 @@
 //! Owns: the checks after a command, and the way back to a running application.
 //! Invariant: a repair claims a volume only for the node with its newest data, so it excuses no loss.
 
+use super::users::Users;
 use crate::harness::project::Project;
 use crate::harness::shop::{self, FILES, ROWS, Watch, Writes};
 use crate::harness::{
@@ -105,6 +106,7 @@ pub struct Operator {
     pub cluster: Cluster,
     pub net: Net,
     project: Project,
+    users: Users,
     pub file: File,
     /// Chooses the arguments of one command.
     pub dice: Mutator,
@@ -155,6 +157,7 @@ impl Operator {
         let operator = Self {
             clients: [Writes::rows(&cluster), files],
             tasks: Watch::start(move || sockets.iter().try_for_each(|it| check_tasks(it))),
+            users: Users::create(&cluster.manager),
             cluster,
             net,
             project: Project::new(""),
@@ -194,7 +197,10 @@ impl Operator {
     pub fn type_on(&self, node: usize, line: &str, patience: Duration) -> Run {
         self.note(&format!("node {node}: wsw {line}"));
         let words: Vec<&str> = line.split(' ').collect();
-        let mut client = self.node(node).client(Path::new(*WSW), &words);
+        let mut client = match self.users.typist(line) {
+            Some(user) => user.command(line),
+            None => self.node(node).client(Path::new(*WSW), &words),
+        };
         let run = run_for(client.current_dir(self.project.path()), patience);
         if run.code != 0 {
             let why = run.err.lines().last().unwrap_or_default();
@@ -256,6 +262,7 @@ impl Operator {
         }
         self.net.heal();
         self.check();
+        self.users.check();
     }
 
     fn check(&self) {

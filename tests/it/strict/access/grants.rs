@@ -1,0 +1,248 @@
+//! The ways to a node and to another stack, and the grants that open them.
+
+use super::{STACK, Team, deploy, refused};
+use crate::harness::gateway::Kind;
+use crate::harness::{Root, for_each_kind, overlay::tun, require};
+
+for_each_kind!(each_way_needs_its_grant, names_belong_to_one_stack);
+
+/// Flags of a service, and the grant that they need.
+const WAYS: &[(&str, &str)] = &[
+    ("-p 5432:80", "--port 5432"),
+    (
+        "-p published=53,target=53,protocol=udp,mode=host",
+        "--port 53/udp",
+    ),
+    ("--mount type=bind,src=/etc,dst=/x,ro", "--bind /etc:ro"),
+    (
+        "--mount src=shop_v,dst=/x,volume-opt=device=/,volume-opt=o=bind,volume-opt=type=none",
+        "--privileged",
+    ),
+    ("--cap-add SYS_ADMIN", "--privileged"),
+    ("--network host", "--privileged"),
+    (
+        "--log-driver syslog --log-opt syslog-address=tcp://127.0.0.1:1",
+        "--privileged",
+    ),
+    ("--container-label wsw.privileged=true", "--privileged"),
+    ("--container-label wsw.pid=host", "--privileged"),
+    ("--container-label wsw.wasm.loopback=true", "--privileged"),
+    (
+        "--container-label wsw.pid=service:blog_web",
+        "--share service:blog_web",
+    ),
+    ("--mount src=blog_data,dst=/x", "--share volume:blog_data"),
+    (
+        "--mount src=blog_data,dst=/x,volume-subpath=a",
+        "--share volume:blog_data",
+    ),
+    (
+        "--mount src=blog_{{.Task.Slot}},dst=/x",
+        "--share 'volume:blog_*'",
+    ),
+    (
+        "--container-label wsw.wasm.sqlite=blog_data",
+        "--share volume:blog_data",
+    ),
+    (
+        "--container-label wsw.wasm.keyvalue=swarm:blog_store",
+        "--share store:blog_store",
+    ),
+    (
+        "--container-label wsw.image-mount./x=blog-app",
+        "--share image:blog-app",
+    ),
+    (
+        "-l wsw.http.route=blog.localhost/login",
+        "--host blog.localhost/login",
+    ),
+    (
+        "-l wsw.http.route=shop.localhost -l wsw.http.auth=blog_key",
+        "--share secret:blog_key",
+    ),
+    (
+        "-l wsw.http.route=shop.localhost -l wsw.http.tls=secret:blog_key",
+        "--share secret:blog_key",
+    ),
+    (
+        "-l traefik.enable=true -l traefik.http.routers.a.rule=PathPrefix(`/`)",
+        "--host '*'",
+    ),
+    (
+        "-l traefik.enable=true -l traefik.http.routers.a.rule=Host(`x.localhost`)",
+        "--host x.localhost",
+    ),
+    (
+        "--mount src=shop_v,dst=/x,volume-label=wsw.volume.backup.to=/etc",
+        "--backup-to /etc",
+    ),
+    (
+        "--mount src=shop_v,dst=/x,volume-label=wsw.volume.backup.secret=blog_key",
+        "--share secret:blog_key",
+    ),
+];
+
+fn each_way_needs_its_grant(kind: Kind) {
+    require!(tun());
+    let team = Team::of(1, kind);
+    team.furnish("blog");
+    let ana = team.user("ana --role deploy --stack shop");
+    let mut wrong = Vec::new();
+    for (flags, grant) in WAYS {
+        let line = team.create("shop_web", flags);
+        // Grants bind administrators, too.
+        for run in [ana.wsw(&line), team.line(&line)] {
+            if !run.err.contains(&format!("wsw stack grant shop {grant}")) {
+                wrong.push(run.to_string());
+                team.line("service rm shop_web");
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    for (flags, name) in [
+        ("--secret", "secret:blog_key"),
+        ("--config", "config:blog_page"),
+        ("--network", "network:blog_net"),
+    ] {
+        let object = name.split_once(':').unwrap().1;
+        let line = team.create("shop_web", &format!("--replicas 0 {flags} {object}"));
+        refused(ana.wsw(&line), object);
+        refused(team.line(&line), &format!("--share {name}"));
+        team.line(&format!("stack grant shop --share {name}")).ok();
+        ana.wsw(&line).ok();
+        ana.wsw("service rm shop_web").ok();
+        refused(
+            ana.wsw(&format!("{} rm {object}", &flags[2..])),
+            "belongs to others",
+        );
+    }
+    let alias = "--network name=blog_net,alias=blog_web";
+    refused(ana.wsw(&team.create("shop_web", alias)), "alias:blog_web");
+    let image = team
+        .create("shop_web", "")
+        .replace(team.image(), "blog-app");
+    refused(ana.wsw(&image), "--share image:blog-app");
+    let version = "secret create --label wsw.version-of=blog_key shop_key /etc/passwd";
+    refused(ana.wsw(version), "blog_key");
+    refused(
+        ana.wsw("config create wsw-gateway /etc/passwd"),
+        "cannot have this name",
+    );
+    refused(
+        ana.wsw("volume create -o device=/ -o o=bind -o type=none shop_v"),
+        "--privileged",
+    );
+    refused(
+        ana.wsw("network create -d macvlan --scope swarm shop_lan"),
+        "--privileged",
+    );
+
+    let keys = ana.directory().join("keys");
+    std::fs::write(&keys, "RESTIC_PASSWORD=a\nAWS_SHARED_CREDENTIALS_FILE=/b").unwrap();
+    let create = format!("secret create shop_keys {}", keys.display());
+    refused(ana.wsw(&create), "--privileged");
+    team.line("stack grant shop --share volume:blog_data").ok();
+    let backups = "--mount src=blog_data,dst=/x,volume-label=wsw.volume.backup.keep=1";
+    refused(ana.wsw(&team.create("shop_web", backups)), "only the owner");
+    let own = team.line("stack grant shop --own volume:blog_data");
+    refused(own, "stack blog owns it");
+    refused(ana.wsw("images -f before=sha256:3"), "role admin");
+    let repository = "build -t shop-x http://127.0.0.1:1/a.git";
+    refused(ana.wsw(repository), "not allowed");
+
+    // An update and a rollback are checked like a creation.
+    team.line("stack grant shop --bind /etc:ro").ok();
+    let bind = "--replicas 0 --mount type=bind,src=/etc,dst=/x,ro";
+    ana.wsw(&team.create("shop_web", bind)).ok();
+    let update = |flags: &str| ana.wsw(&format!("service update -d {flags} shop_web"));
+    refused(
+        update("--mount-add type=bind,src=/etc,dst=/y"),
+        "--bind /etc",
+    );
+    refused(
+        update("--mount-add type=bind,src=/etc/ssl,dst=/y,ro"),
+        "--bind /etc/ssl:ro",
+    );
+    refused(
+        update(&format!("--label-add {STACK}=blog")),
+        "cannot enter or leave",
+    );
+    refused(
+        update(&format!("--label-rm {STACK}")),
+        "cannot enter or leave",
+    );
+    refused(update("--label-add wsw.next-year=1"), "wsw.next-year");
+    update("--mount-rm /x").ok();
+    team.line("stack revoke shop --bind /etc:ro").ok();
+    refused(ana.wsw("service rollback -d shop_web"), "--bind /etc:ro");
+}
+
+fn names_belong_to_one_stack(kind: Kind) {
+    require!(tun());
+    let team = Team::of(1, kind);
+    let ana = team.user("ana --role deploy --stack shop");
+    let file = |volume: &str, route: &str| {
+        format!(
+            "services: {{web: {{image: {}, volumes: ['{volume}:/data'], stop_grace_period: 0s, \
+             deploy: {{<<: *fast, labels: {{wsw.http.route: {route}}}}}}}}}\nvolumes: {{{volume}: {{}}}}",
+            team.image()
+        )
+    };
+    deploy(&ana, "shop", &file("x_db", "shop.localhost")).ok();
+    team.line("stack grant shop_x --host shop.localhost/x").ok();
+    let eve = team.user("eve --role deploy --stack shop_x");
+    let taken = file("db", "shop.localhost/x");
+    refused(deploy(&eve, "shop_x", &taken), "volume:shop_x_db");
+    refused(eve.wsw("volume export shop_x_db -"), "shop_x_db");
+    let above = file("data", "shop.localhost/login");
+    refused(
+        deploy(&eve, "shop_x", &above),
+        "--host shop.localhost/login",
+    );
+    let below = file("x_db", "shop.localhost/x/y");
+    refused(deploy(&ana, "shop", &below), "--host shop.localhost/x/y");
+    deploy(&eve, "shop_x", &file("data", "shop.localhost/x")).ok();
+
+    // A volume that a node had before is nobody's until an administrator says so.
+    team.line("volume create old").ok();
+    let mount = team.create("shop_two", "--mount src=old,dst=/data");
+    refused(ana.wsw(&mount), "--own volume:old");
+    team.line("stack grant shop --own volume:old").ok();
+    ana.wsw(&mount).ok();
+}
+
+#[test]
+fn a_running_stack_gets_the_grants_that_it_needs() {
+    require!(Root);
+    let team = Team::of(1, Kind::Container);
+    let flags = "--cap-add NET_ADMIN -p 8080:80 --mount src=rows,dst=/data";
+    team.line(&team.create("old_db", flags)).ok();
+    team.wait_running("old_db", 1);
+    refused(team.line("stack grant old --current"), "--own volume:rows");
+    let granted = team.line("stack grant old");
+    let command = "wsw stack grant old --port 8080 --privileged";
+    assert!(
+        granted.code == 0 && granted.err.contains(command),
+        "{granted}"
+    );
+    let ana = team.user("ana --role deploy --stack old");
+    refused(ana.wsw("service update -d --env-add A=b old_db"), command);
+    refused(ana.wsw("service exec old_db true"), "--privileged");
+    let joined = team.create("old_two", "--container-label wsw.pid=service:old_db");
+    refused(ana.wsw(&joined), "--privileged (a task of old_db");
+    refused(team.line("stack grant old --current"), command);
+    team.line("stack grant old --current -f").ok();
+    ana.wsw("service exec old_db true").ok();
+    ana.wsw("top old_db.1").ok();
+    refused(ana.wsw("top old_db.1 axeww"), "role admin");
+    let listed = ana.wsw("stack grants --format {{.Grant}}").ok();
+    assert_eq!(listed, "--port 8080\n--privileged\n--own volume:rows\n");
+
+    refused(team.line("stack grant old --port http"), "--port");
+    refused(team.line("stack revoke old --port 1"), "no grant --port 1");
+    refused(team.line("stack revoke old --all"), "user ana");
+    team.line("user rm ana").ok();
+    team.line("stack revoke old --all").ok();
+    team.line("service update -d --publish-add 9090:80 old_db")
+        .ok();
+}
