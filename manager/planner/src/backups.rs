@@ -88,13 +88,16 @@ impl Configured<'_> {
         let to = self.settings.to.ok_or_else(|| missing(BACKUP_TO))?;
         let secret = self.settings.secret.ok_or_else(|| missing(BACKUP_SECRET))?;
         let owner = self.service(view).filter(|_| !self.settings.is_shared);
-        Ok(Repository {
-            url: url(to, &self.claim.name),
-            secret: owner.map_or_else(
-                || secret.to_owned(),
-                |it| secret_name(view, &it.spec, secret),
-            ),
-        })
+        let secret = owner.map_or_else(
+            || secret.to_owned(),
+            |it| secret_name(view, &it.spec, secret),
+        );
+        let found = owner.zip(view.payload_by_name(PayloadKind::Secret, &secret));
+        if found.is_some_and(|(service, secret)| !view.may_read(&service.spec, secret)) {
+            return Err(format!("the secret {secret} is not shared with its stack"));
+        }
+        let url = url(to, &self.claim.name);
+        Ok(Repository { url, secret })
     }
 
     pub(crate) fn service<'a>(&self, view: &'a Store) -> Option<&'a Service> {

@@ -6,7 +6,7 @@
 use crate::Store;
 use wsw_api::access::{Grant, Kind, Name};
 use wsw_api::confine::{Confinement, DEFAULT_CAPABILITIES, Seccomp, capability};
-use wsw_api::labels::BACKUP;
+use wsw_api::labels::{BACKUP, Labels};
 use wsw_api::log::REMOTE_DRIVERS;
 use wsw_api::network::NetworkAttachment;
 use wsw_api::payload::PayloadRef;
@@ -72,6 +72,15 @@ impl<'a> Asks<'a> {
 
     pub fn uses(&mut self, field: &str, kind: Kind, name: &str) {
         self.add(field, Ask::Use(Name::new(kind, name)));
+    }
+
+    /// `labels` are those of its mount.
+    pub fn volume(&mut self, field: &str, name: &str, labels: Option<&Labels>) {
+        let places = labels.into_iter().chain([&self.spec.annotations.labels]);
+        if places.flatten().any(|(label, _)| label.starts_with(BACKUP)) {
+            self.add(field, Ask::Backups(Name::new(Kind::Volume, name)));
+        }
+        self.uses(field, Kind::Volume, name);
     }
 
     pub fn privileged_if(&mut self, field: &str, is_asked: bool) {
@@ -251,14 +260,8 @@ impl<'a> Asks<'a> {
             }
             MountKind::Volume if source.is_empty() => {}
             MountKind::Volume => {
-                let own = &self.spec.annotations;
-                let mut labels = mount.labels().into_iter().chain([&own.labels]).flatten();
-                let has_backups = labels.any(|(name, _)| name.starts_with(BACKUP));
-                for name in volume_names(source, &own.name) {
-                    if has_backups {
-                        self.add("volume", Ask::Backups(Name::new(Kind::Volume, &*name)));
-                    }
-                    self.uses("volume", Kind::Volume, &name);
+                for name in volume_names(source, &self.spec.annotations.name) {
+                    self.volume("volume", &name, mount.labels());
                 }
             }
             MountKind::Tmpfs => {}

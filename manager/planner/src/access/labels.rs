@@ -61,7 +61,7 @@ impl Asks<'_> {
             }
             Id::KEYVALUE | Id::SQLITE | Id::BLOBSTORE => match value.strip_prefix("swarm:") {
                 Some(store) => self.uses(field, Kind::Store, store),
-                None => self.uses(field, Kind::Volume, value),
+                None => self.volume(field, value, None),
             },
             Id::ONE_OFF => self.uses(field, Kind::Service, value),
             Id::AFTER => self.dependencies(field, all),

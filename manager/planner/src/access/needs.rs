@@ -51,7 +51,9 @@ fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
                     Some(grant).filter(|it| !hosts::is_granted(view, stack, it, &foreign_hosts))
                 }
                 Ask::Grant(grant) => Some(grant).filter(|it| !view.is_granted(stack, it)),
-                Ask::Backups(name) if view.owner(&name).is_some_and(|it| it != stack) => {
+                Ask::Backups(name)
+                    if view.owner(&name) != Some(stack) && view.may_use(stack, &name) =>
+                {
                     return Err(Error::forbidden(format!(
                         "{field}: only the owner of {} has labels for its backups",
                         name.name
@@ -189,7 +191,7 @@ fn check_collisions(view: &Store, stack: &str, spec: &ServiceSpec) -> Result<()>
         let Some(owner) = view.guarded(view.owner(&name)) else {
             continue;
         };
-        if nearest_stack(&name, [stack, owner]) == Some(stack) {
+        if matches!(name.kind, Kind::Volume | Kind::Store) && name.has_prefix(stack) {
             return Err(Error::conflict(format!(
                 "{} {} belongs to stack {owner}; give that of {stack} another name",
                 name.kind.as_str(),

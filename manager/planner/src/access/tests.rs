@@ -1,12 +1,12 @@
 //! Decisions about users and grants. `tests/it/strict/access` has the fields and labels one by one.
 
 use super::{check_services, conceal, has_whole_host};
-use crate::fixture::{World, payload_spec, spec};
+use crate::fixture::{World, payload_ref, payload_spec, spec};
 use wsw_api::access::{Grant, Kind, Name, Role, User};
 use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::id::{ServiceId, UserId};
-use wsw_api::payload::PayloadKind;
+use wsw_api::payload::{PayloadKind, VERSION_OF};
 use wsw_api::spec::{ServiceMode, ServiceSpec};
 
 fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
@@ -167,6 +167,38 @@ fn a_pattern_does_not_reach_the_names_of_others() {
     assert!(world.store.may_use("shop", &pattern));
     grant(&mut world, "shop_x", &[("own", "volume:shop_x_db")]);
     assert!(!world.store.may_use("shop", &pattern));
+}
+
+#[test]
+fn a_new_version_of_a_secret_reaches_only_stacks_that_still_share_it() {
+    let mut world = world();
+    let first = world.create_secret("blog_key", "1", &[(STACK, "blog")]);
+    let services = ["shop", "wiki"].map(|stack| {
+        grant(&mut world, stack, &[("share", "secret:blog_key")]);
+        let mut spec = service(stack, "web");
+        spec.task.container.payloads = vec![payload_ref(first.kind, first.id, first.name())];
+        world.create(spec)
+    });
+    let remove = vec![Grant::share(Kind::Secret, "blog_key")];
+    let (stack, add) = ("shop".into(), Vec::new());
+    world
+        .write(Write::ChangeGrants { stack, add, remove })
+        .unwrap();
+    let labels = [(STACK, "blog"), (VERSION_OF, "blog_key")];
+    let second = world.create_secret("blog_key", "2", &labels);
+    world.settle();
+    let used = services.map(|id| {
+        world
+            .store
+            .service(&id)
+            .unwrap()
+            .spec
+            .task
+            .container
+            .payloads[0]
+            .id
+    });
+    assert_eq!(used, [first.id, second.id]);
 }
 
 #[test]

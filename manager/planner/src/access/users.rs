@@ -57,7 +57,10 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
             check.new_payload(*kind, &spec.annotations)?;
             check_credentials(view, spec)
         }
-        Write::UpdatePayload { id, .. } | Write::RemovePayload { id } => check.payload(id),
+        Write::UpdatePayload { id, spec, .. } => check
+            .payload(id)
+            .and_then(|()| check_credentials(view, spec)),
+        Write::RemovePayload { id } => check.payload(id),
         // A release claims a shared volume where it finds it.
         Write::ClaimVolume { name, .. } if check.is_unclaimed_share(name) => Ok(()),
         Write::ClaimVolume { name, .. }

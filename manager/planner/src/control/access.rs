@@ -1,9 +1,10 @@
 //! Writes to users, to the grants of stacks, and to the settings for users.
 
 use super::Decision;
+use crate::plan::moves;
 use crate::{Store, access};
 use std::sync::Arc;
-use wsw_api::access::{Access, Grant, MAX_GRANTS, MAX_USERS, Name, User, command};
+use wsw_api::access::{Access, Grant, Kind, MAX_GRANTS, MAX_USERS, Name, Role, User, command};
 use wsw_api::control::Write;
 use wsw_api::entry::{Change, Entry, Outcome};
 use wsw_api::error::{Error, Result};
@@ -35,6 +36,13 @@ pub(super) fn check_write(view: &Store, id: &UserId, write: &Write) -> Result<()
         .user(id)
         .ok_or_else(|| Error::unauthenticated("this user was removed"))?;
     access::authorize(view, user, write)?;
+    if let Write::MoveVolume { name, .. } = write {
+        let claim = view.volume_claim(name).into_iter();
+        let mut all = claim.flat_map(|claim| moves::companions(view, claim));
+        if !all.all(|name| user.has_stack(view.owner(&Name::new(Kind::Volume, name)))) {
+            user.require(Role::Admin, "a move that takes a shared volume along")?;
+        }
+    }
     let resigns = match write {
         Write::RemoveUser { id: gone } => gone == id,
         Write::PutUser { user, old } => old.as_ref() == Some(id) && !user.is_admin(),

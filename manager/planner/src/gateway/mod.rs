@@ -64,13 +64,6 @@ pub(crate) fn secret<'a>(view: &'a Store, spec: &ServiceSpec, name: &str) -> Opt
     own.or_else(|| find(name)).map(|found| &**found)
 }
 
-/// False once a stack has lost the share of a secret.
-fn may_read(view: &Store, spec: &ServiceSpec, secret: &Payload) -> bool {
-    let name = Name::new(Kind::Secret, secret.name());
-    view.guarded(stack(spec))
-        .is_none_or(|stack| view.may_use(stack, &name))
-}
-
 /// Finds a service by a name that tasks of a stack can use.
 fn service(view: &Store, stack: Option<&str>, host: &str) -> Option<ServiceId> {
     let name = host.strip_prefix("tasks.").unwrap_or(host);
@@ -230,7 +223,7 @@ impl ServiceRoutes {
             service: id,
             labels: &spec.annotations.labels,
             port: only_port(spec).unwrap_or(DEFAULT_PORT),
-            secret: &|name| secret(view, spec, name).filter(|it| may_read(view, spec, it)),
+            secret: &|name| secret(view, spec, name).filter(|it| view.may_read(spec, it)),
         };
         let mut own = Self::default();
         match labels::routes(owner) {

@@ -228,6 +228,14 @@ pub(crate) fn restore(
     }))
 }
 
+/// Returns the volumes that move together with this one.
+pub(crate) fn companions<'a>(
+    view: &'a Store,
+    claim: &'a VolumeClaim,
+) -> impl Iterator<Item = &'a str> {
+    Group::of(view, claim).claims.into_keys()
+}
+
 /// Begins the move that a user asks for. An error is the reason against it.
 pub(crate) fn request(
     view: &Store,

@@ -67,7 +67,7 @@ fn update(view: &Store, old: &Arc<Service>, newest: &Newest<'_>) -> Option<Piece
         Guard::ServiceExists(old.id),
         Guard::ServiceVersion(old.id, old.meta.version),
     ];
-    for payload in newest.values() {
+    for payload in newest.values().filter(|it| view.may_read(&old.spec, it)) {
         if replace(view, &mut references, payload) {
             guards.push(Guard::PayloadExists(payload.id));
         }

@@ -154,7 +154,8 @@ fn revert(
     let Some(write) = write.filter(|_| !is_back) else {
         return Ok(None);
     };
-    let mut decision = control::handle(view, &write, now, mint)?;
+    // It ran so when the release began. To refuse it for a withdrawn grant would leave a replaced service removed.
+    let mut decision = control::handle(&view.without_grants(&head.stack), &write, now, mint)?;
     for change in &mut decision.changes {
         let Change::PutService(service) = change else {
             continue;

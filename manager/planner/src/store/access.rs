@@ -7,7 +7,8 @@ use std::sync::Arc;
 use wsw_api::access::{Access, Grant, Grants, Kind, Name, User, stack_of};
 use wsw_api::error::{Error, Result};
 use wsw_api::id::UserId;
-use wsw_api::payload::PayloadKind;
+use wsw_api::payload::{Payload, PayloadKind};
+use wsw_api::spec::ServiceSpec;
 use wsw_api::time::Time;
 
 impl Store {
@@ -55,6 +56,24 @@ impl Store {
     pub fn is_granted(&self, stack: &str, wanted: &Grant) -> bool {
         let mut own = self.grants.get(stack).into_iter().flat_map(|it| it.iter());
         own.any(|grant| grant.covers(wanted))
+    }
+
+    /// Returns a copy in which a stack has no limits.
+    pub(crate) fn without_grants(&self, stack: &str) -> Self {
+        let mut copy = self.clone();
+        copy.grants.remove(stack);
+        copy
+    }
+
+    /// True unless the service's stack has grants, and neither owns nor shares the secret or config.
+    pub(crate) fn may_read(&self, service: &ServiceSpec, payload: &Payload) -> bool {
+        let stack = self.guarded(stack_of(&service.annotations.labels));
+        stack.is_none_or(|stack| {
+            let is_shared = |name| self.is_granted(stack, &Grant::share(payload.kind, name));
+            stack_of(&payload.spec.annotations.labels) == Some(stack)
+                || is_shared(&payload.family)
+                || is_shared(payload.name())
+        })
     }
 
     /// Stacks of volumes, stores and images.

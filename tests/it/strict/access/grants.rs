@@ -4,7 +4,11 @@ use super::{STACK, Team, deploy, refused};
 use crate::harness::gateway::Kind;
 use crate::harness::{Root, for_each_kind, overlay::tun, require};
 
-for_each_kind!(each_way_needs_its_grant, names_belong_to_one_stack);
+for_each_kind!(
+    each_way_needs_its_grant,
+    names_belong_to_one_stack,
+    a_failed_release_restores_a_service_without_its_grant
+);
 
 /// Flags of a service, and the grant that they need.
 const WAYS: &[(&str, &str)] = &[
@@ -141,6 +145,11 @@ fn each_way_needs_its_grant(kind: Kind) {
     std::fs::write(&keys, "RESTIC_PASSWORD=a\nAWS_SHARED_CREDENTIALS_FILE=/b").unwrap();
     let create = format!("secret create shop_keys {}", keys.display());
     refused(ana.wsw(&create), "--privileged");
+    ana.wsw("secret create shop_keys /etc/passwd").ok();
+    refused(ana.wsw(&create.replace("create", "update")), "--privileged");
+    let id = team.json("/images/blog-app/json")["Id"].to_string();
+    let file = format!("services: {{web: {{image: '{}'}}}}", &id[1..11]);
+    refused(deploy(&ana, "shop", &file), "--share image:");
     team.line("stack grant shop --share volume:blog_data").ok();
     let backups = "--mount src=blog_data,dst=/x,volume-label=wsw.volume.backup.keep=1";
     refused(ana.wsw(&team.create("shop_web", backups)), "only the owner");
@@ -203,12 +212,32 @@ fn names_belong_to_one_stack(kind: Kind) {
     refused(deploy(&ana, "shop", &below), "--host shop.localhost/x/y");
     deploy(&eve, "shop_x", &file("data", "shop.localhost/x")).ok();
 
+    // A stack without grants does not get the volume by accident either.
+    team.line("stack grant old_x --own volume:old_x_db").ok();
+    let mount = team.create("old_web", "--mount src=old_x_db,dst=/data");
+    refused(team.line(&mount), "belongs to stack old_x");
+
     // A volume that a node had before is nobody's until an administrator says so.
     team.line("volume create old").ok();
     let mount = team.create("shop_two", "--mount src=old,dst=/data");
     refused(ana.wsw(&mount), "--own volume:old");
     team.line("stack grant shop --own volume:old").ok();
     ana.wsw(&mount).ok();
+}
+
+fn a_failed_release_restores_a_service_without_its_grant(kind: Kind) {
+    require!(tun());
+    let team = Team::of(1, kind);
+    let ana = team.user("ana --role deploy --stack shop");
+    team.line("stack grant shop --port 8080").ok();
+    let old = format!("image: {}, ports: ['8080:80'], deploy: *fast", team.image());
+    // Another mode replaces the service.
+    let new = format!("{}, deploy: {{<<: *fast, mode: global}}", kind.failing());
+    let file = |keys| format!("services: {{web: {{{keys}, stop_grace_period: 0s}}}}");
+    deploy(&ana, "shop", &file(old)).ok();
+    team.line("stack revoke shop --port 8080").ok();
+    refused(deploy(&ana, "shop", &file(new)), "rolled back");
+    team.wait_running("shop_web", 1);
 }
 
 #[test]

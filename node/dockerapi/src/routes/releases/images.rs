@@ -53,6 +53,10 @@ async fn unchanged<'a>(
 /// Adds digests and platforms to the services. Returns warnings.
 pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest) -> Vec<String> {
     let (mut wanted, mut looked_up) = (BTreeMap::new(), Vec::new());
+    let stack = view.guarded(Some(&call.name));
+    let rules = stack.map(|stack| wsw_planner::access::image_rules(view, stack));
+    // With its digest, a part of another image's ID would pass the check of grants.
+    let is_refused = |image: &str| rules.as_ref().is_some_and(|it| it.missing(image).is_some());
     for service in request.services.iter_mut().flatten() {
         match unchanged(call, view, service).await {
             Some(current) => set(
@@ -60,7 +64,7 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
                 current.container.image.clone(),
                 &current.placement.platforms,
             ),
-            None if service.unbuilt() => {}
+            None if service.unbuilt() || is_refused(image(service)) => {}
             None => {
                 wanted.insert(image(service).to_owned(), auth(service));
                 looked_up.push(service);
