@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 use wsw_api::access::Login;
 use wsw_api::{Error, Result};
@@ -52,7 +53,7 @@ impl Issuers {
         let arrived = Instant::now();
         let name = (login.issuer.clone(), login.issuer_ca.clone());
         let known = self.0.lock().entry(name).or_default().clone();
-        let mut known = known.lock().await;
+        let mut known = known.lock_owned().await;
         if known.accepts(token, REFRESH_INTERVAL) {
             return Ok(());
         }
@@ -60,17 +61,9 @@ impl Issuers {
         let last = known.attempt.as_ref().map(|(at, _)| *at);
         if last.is_none_or(|at| at < arrived) {
             tokio::time::sleep_until(last.map_or(arrived, |at| at + FETCH_INTERVAL)).await;
-            let began = Instant::now();
-            // A client that hangs up has had its attempt.
-            known.attempt = Some((began, Some("the request was cancelled".into())));
-            let failure = match fetch(login).await {
-                Ok(keys) => {
-                    (known.keys, known.fetched_at) = (keys, Some(began));
-                    None
-                }
-                Err(why) => Some(why),
-            };
-            known.attempt = Some((began, failure));
+            // It goes on when this client hangs up, because others wait for it.
+            let refreshed = tokio::spawn(refresh(known, login.clone())).await;
+            known = refreshed.map_err(|error| Error::internal(error.to_string()))?;
         }
         match known.attempt.as_ref().and_then(|(_, why)| why.as_ref()) {
             _ if known.accepts(token, KEYS_LIFETIME) => Ok(()),
@@ -83,6 +76,14 @@ impl Issuers {
             ))),
         }
     }
+}
+
+async fn refresh(mut known: OwnedMutexGuard<Known>, login: Login) -> OwnedMutexGuard<Known> {
+    let began = Instant::now();
+    let fetched = fetch(&login).await;
+    let stored = fetched.map(|keys| (known.keys, known.fetched_at) = (keys, Some(began)));
+    known.attempt = Some((began, stored.err()));
+    known
 }
 
 async fn fetch(login: &Login) -> Result<Vec<Key>, String> {

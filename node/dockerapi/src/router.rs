@@ -23,7 +23,7 @@ use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{Method, StatusCode};
 use http_body::Body as _;
 use parking_lot::Mutex;
 use std::panic::AssertUnwindSafe;
@@ -94,7 +94,6 @@ async fn answer(shared: Shared, request: Request) -> Response {
     if buildkit::is_call(&request) && shared.client.may(request.method(), "/grpc") {
         return grpc(shared, request).await.into_response();
     }
-    let is_guest = matches!(shared.client, Client::Guest(_));
     let (request, rest) = drain::track(request);
     let done = AssertUnwindSafe(dispatch(shared, request))
         .catch_unwind()
@@ -104,11 +103,6 @@ async fn answer(shared: Shared, request: Request) -> Response {
     });
     let mut response = result.unwrap_or_else(IntoResponse::into_response);
     negotiate::add_headers(response.headers_mut());
-    if is_guest {
-        // The next connection may find a leader, and so its user.
-        let close = HeaderValue::from_static("close");
-        response.headers_mut().insert(header::CONNECTION, close);
-    }
     if let Some(rest) = rest {
         rest.drain(&mut response).await;
     }

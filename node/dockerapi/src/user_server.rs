@@ -10,12 +10,18 @@ use crate::backend::Backend;
 use crate::poll_limit::PollLimit;
 use crate::router::Shared;
 use crate::server;
+use axum::{Extension, Router};
+use hyper_util::rt::TokioIo;
 use hyper_util::server::graceful::GracefulShutdown;
+use hyper_util::service::TowerToHyperService;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::time::{Instant, sleep, timeout};
 use wsw_access::Identity;
@@ -24,6 +30,10 @@ use wsw_api::{Error, Time};
 
 /// Connections at a time; others wait in the backlog.
 const MAX_CONNECTIONS: usize = 2_048;
+/// Those of one address whose user is not known, so that it cannot take all. Further ones are closed.
+const MAX_STRANGERS: usize = 128;
+/// Time that a connection outlives its user, for the answer to the request that has changed this user.
+const ANSWER_PERIOD: Duration = Duration::from_millis(300);
 /// Time for a client to agree on TLS, so that silent ones do not keep their slot.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time for the last message of TLS, without which clients report a fault of the network.
@@ -36,6 +46,38 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause after a change of the state, which a busy swarm has all the time.
 const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Connections whose user is not known, by their address or IPv6 /64.
+static STRANGERS: Mutex<BTreeMap<IpAddr, usize>> = Mutex::new(BTreeMap::new());
+
+/// Counts in [`STRANGERS`] until it is dropped.
+struct Stranger(IpAddr);
+
+impl Stranger {
+    fn admit(address: IpAddr) -> io::Result<Self> {
+        let source = match address.to_canonical() {
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            address => address,
+        };
+        let mut all = STRANGERS.lock();
+        let count = all.entry(source).or_default();
+        if *count >= MAX_STRANGERS {
+            return Err(io::Error::other("too many connections without a user"));
+        }
+        *count += 1;
+        Ok(Self(source))
+    }
+}
+
+impl Drop for Stranger {
+    fn drop(&mut self) {
+        let mut all = STRANGERS.lock();
+        match all.get_mut(&self.0) {
+            Some(count @ 2..) => *count -= 1,
+            _ => drop(all.remove(&self.0)),
+        }
+    }
+}
 
 /// Serves users for ever. Dropping the future closes their connections.
 pub async fn serve_users(listener: TcpListener, backend: Arc<dyn Backend>) {
@@ -65,6 +107,7 @@ async fn connection(
 ) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let (address, own) = (stream.peer_addr()?.ip(), stream.local_addr()?.ip());
+    let stranger = Stranger::admit(address)?;
     let state = backend.local_state();
     let access = state.and_then(|state| state.access().cloned());
     let access = access.ok_or_else(|| io::Error::other("this node serves no users"))?;
@@ -84,10 +127,15 @@ async fn connection(
             .unwrap_or_default(),
         address: address.to_canonical().to_string(),
     };
-    let router = shared.router(match &user {
-        Ok(user) => Client::User(user.id),
-        Err(why) => Client::Guest(why.clone()),
-    });
+    let (user, expires_at) = match user {
+        Ok(user) => (user, identity.map(|it| it.expires_at).unwrap_or_default()),
+        Err(why) => {
+            let router = shared.router(Client::Guest(why));
+            return timeout(GUEST_TIMEOUT, serve_guest(client, router, origin)).await?;
+        }
+    };
+    drop(stranger);
+    let router = shared.router(Client::User(user.id));
     // The server gets a socket like those of local clients, with the same handling of its end.
     let (mut near, far) = UnixStream::pair()?;
     let graceful = GracefulShutdown::new();
@@ -97,10 +145,8 @@ async fn connection(
         pending().await
     };
     let end = async {
-        match user.ok().zip(identity) {
-            Some((user, identity)) => until_revoked(&*backend, &user, identity.expires_at).await,
-            None => sleep(GUEST_TIMEOUT).await,
-        }
+        until_revoked(&*backend, &user, expires_at).await;
+        sleep(ANSWER_PERIOD).await;
     };
     tokio::select! {
         copied = tokio::io::copy_bidirectional(&mut client, &mut near) => return copied.map(drop),
@@ -109,6 +155,21 @@ async fn connection(
     }
     drop(near);
     timeout(CLOSE_TIMEOUT, client.shutdown()).await?
+}
+
+/// Answers one request of HTTP/1, so that a client without a user has little memory. Its next connection may find
+/// a leader, and so its user.
+async fn serve_guest(
+    client: impl AsyncRead + AsyncWrite + Unpin,
+    router: Router,
+    origin: Origin,
+) -> io::Result<()> {
+    let service = TowerToHyperService::new(router.layer(Extension(origin)));
+    let mut builder = hyper::server::conn::http1::Builder::new();
+    let serving = builder
+        .keep_alive(false)
+        .serve_connection(TokioIo::new(client), service);
+    serving.await.map_err(io::Error::other)
 }
 
 async fn authenticate(

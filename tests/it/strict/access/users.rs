@@ -129,6 +129,13 @@ fn certificates_end_and_the_last_administrator_stays() {
     let last = node.audit(&["--user", "ana"]).pop().unwrap();
     assert!(last["Reason"].to_string().contains("removed"), "{last}");
     assert!(renewed.wsw("user whoami").ok().contains("Expires: "));
+    // The answer passes a connection that its own request revokes.
+    assert!(
+        renewed
+            .wsw("user renew ana")
+            .ok()
+            .contains("BEGIN CERTIFICATE")
+    );
     node.line("user rm ana").ok();
     node.user("ana --role admin");
     refused(renewed.wsw("node ls"), "removed");
@@ -149,6 +156,21 @@ fn certificates_end_and_the_last_administrator_stays() {
     host.wsw("node ls").failed();
     node.line("swarm update --api-port 0").ok();
     node.line("node ls").ok();
+}
+
+#[test]
+fn one_address_has_few_connections_without_a_user() {
+    let node = Node::swarm();
+    let address = node.serve_users();
+    let ana = node.user("ana --role admin");
+    until("a connection to be closed at once", || {
+        let silent = Vec::from_iter((0..200).map(|_| std::net::TcpStream::connect(&address)));
+        let is_refused = ana.wsw("node ls").code != 0;
+        is_refused
+            .then_some(())
+            .ok_or(format!("{} are open", silent.len()))
+    });
+    until_value("their slots", || ana.wsw("node ls").code, |code| *code == 0);
 }
 
 #[test]
