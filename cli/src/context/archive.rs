@@ -38,8 +38,13 @@ impl Context {
 
     fn read_entries(bytes: &[u8]) -> io::Result<Option<Self>> {
         let (mut context, mut keys) = (None, Keys::default());
-        for entry in tar::Archive::new(bytes).entries()? {
+        // Docker ends its archive with the last byte of a file.
+        let padded = bytes.chain(&[0; 1_024][..]);
+        for entry in tar::Archive::new(padded).entries()? {
             let mut entry = entry?;
+            if entry.raw_file_position().saturating_add(entry.size()) > bytes.len() as u64 {
+                return Ok(None);
+            }
             let path = entry.path()?.to_string_lossy().into_owned();
             let path = path.trim_start_matches("./");
             let mut text = String::new();
@@ -51,9 +56,7 @@ impl Context {
                 _ => continue,
             };
             target.clear();
-            if entry.read_to_string(target)? as u64 != entry.size() {
-                return Ok(None);
-            }
+            entry.read_to_string(target)?;
             context = context.or_else(|| Some(Self::from_meta(text.as_bytes()).ok()?.1));
         }
         let is_paired = keys.certificate.is_empty() == keys.key.is_empty();
@@ -84,6 +87,8 @@ mod tests {
     fn reads_what_it_writes_and_refuses_a_part_of_it() {
         let packed = context().pack("ana").unwrap();
         assert_eq!(Context::unpack(packed.as_slice()).unwrap(), context());
+        let unpadded = &packed[..7 * 512 + 600];
+        assert_eq!(Context::unpack(unpadded).unwrap(), context());
         // Within the key, and before it.
         for length in [0, 100, 6 * 512, 7 * 512 + 9] {
             assert!(Context::unpack(&packed[..length]).is_err(), "{length}");

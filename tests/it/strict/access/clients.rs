@@ -148,7 +148,11 @@ fn docker_compose_and_buildx_use_the_context() {
     refused(docker(&ana, plain, &privileged), "--privileged");
     // wsw reads what docker has imported.
     assert_eq!(ana.wsw("context ls -q").ok(), "prod\n");
-    ana.wsw("stack ps shop").ok();
+    docker(&ana, plain, "context export prod exported").ok();
+    let file = ana.directory().join("exported");
+    ana.wsw(&format!("context import copy {}", file.display()))
+        .ok();
+    ana.wsw("--context copy stack ps shop").ok();
     docker(&ana, plain, "stack rm shop").ok();
     ana.wsw("context rm prod").ok();
     refused(docker(&ana, plain, "service ls"), "prod");
