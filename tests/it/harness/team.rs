@@ -1,7 +1,7 @@
 //! Users of a swarm, each with a context of its own.
 
 use super::command::words_of;
-use super::{Home, Node, Response, Run, WSW, free_tcp_port, http, run, until};
+use super::{Home, Node, Response, Run, WSW, free_tcp_port, http, run};
 use serde_json::Value;
 use std::fs::File;
 use std::net::TcpStream;
@@ -18,11 +18,7 @@ impl Node {
     pub fn serve_users(&self) -> String {
         let port = free_tcp_port();
         self.line(&format!("swarm update --api-port {port}")).ok();
-        let address = format!("{}:{port}", self.addr());
-        until("the port for users", || {
-            TcpStream::connect(&address).map_err(|error| error.to_string())
-        });
-        address
+        format!("{}:{port}", self.addr())
     }
 
     /// Creates a user from the arguments of `wsw user create`.

@@ -10,6 +10,9 @@ use crate::time::rfc3339_seconds;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
 use wsw_access::Identity;
 use wsw_api::access::{Access, Login, Role, User};
 use wsw_api::control::Write;
@@ -19,6 +22,10 @@ use wsw_api::spec::LogDriver;
 use wsw_api::{Error, Time};
 use wsw_engine_types::access::{AccessUpdate, Credentials, UserRequest, UserSummary};
 use wsw_planner::Store;
+
+/// Time in which this manager opens a new port, and the pause between two looks at it.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+const OPEN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Returns the state of a swarm whose leader can read writes about users.
 pub(super) async fn view(call: &Call) -> Result<Store, ApiError> {
@@ -51,8 +58,20 @@ pub async fn set_access(mut call: Call) -> Answer {
             access.audit = Some(LogDriver { name, options }).filter(|it| it.name != "none");
         }
     }
+    let port = access.port;
     call.write(Write::SetAccess(Box::new(access))).await?;
+    if let Some(address) = call.backend.local().published_on.first().copied().zip(port) {
+        let opened = timeout(OPEN_TIMEOUT, until_open(address)).await;
+        let late = "the settings are stored, but the port is not open yet; see wsw doctor";
+        opened.map_err(|_| Error::unavailable(late))?;
+    }
     call::empty()
+}
+
+async fn until_open(address: (IpAddr, u16)) {
+    while TcpStream::connect(address).await.is_err() {
+        sleep(OPEN_INTERVAL).await;
+    }
 }
 
 /// Refuses a port that would lock all users out of this manager. Other managers report theirs as a problem.
