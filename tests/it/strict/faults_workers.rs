@@ -79,6 +79,10 @@ fn a_stopped_worker_is_replaced() {
     wait_session(&cluster, &worker, sessions);
     cluster.wait_state(&worker, "ready");
     assert_eq!(cluster.placed("ticking"), placed);
+    // The manager knows of a session before the worker does, which needs one to sign off.
+    let probe = format!("service create --name probe --constraint node.id=={worker} tick:latest");
+    cluster.manager.line(&probe).ok();
+    cluster.manager.line("service rm probe").ok();
     // The node's tasks stop counting as running when it signs off, although they continue.
     let counted = |wanted: &str| {
         until(&format!("{wanted} replicas"), || {
