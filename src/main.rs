@@ -1,5 +1,5 @@
 //! The `wsw` binary: the client, `wsw daemon`, and the internal subcommands that the daemon starts
-//! (shim, compiler, probe of a runtime), all in one file.
+//! (shims, compiler, probe of a runtime, deployment of a source), all in one file.
 //!
 //! Owns: the choice between them. The internal subcommands are checked first and never reach the
 //! client's parser.
@@ -44,6 +44,17 @@ fn main() -> ExitCode {
         Some(wsw_runtime::volumes::pause::SUBCOMMAND) => {
             set_name(c"wsw-end-pause");
             wsw_runtime::volumes::pause::main(&words[1..])
+        }
+        Some(wsw_api::source::SUBCOMMAND) if !wsw_api::worker_only::IS_WORKER_ONLY => {
+            set_name(c"wsw-deploy");
+            reset_oom_score();
+            match wsw_node::confine_deployment(&words[1..]) {
+                Ok(()) => wsw_cli::deploy_commit(),
+                Err(error) => {
+                    eprintln!("wsw deploy cannot be confined: {error}");
+                    ExitCode::FAILURE
+                }
+            }
         }
         Some("daemon") => run_daemon(&words[1..]),
         Some(BACKGROUND) => {

@@ -6,6 +6,7 @@
 use crate::access::{Access, Grant, Name, User};
 use crate::alert::Alert;
 use crate::entry::Outcome;
+use crate::follow::Followed;
 use crate::gateway::certificate::Certificate;
 use crate::id::{JobId, NetworkId, NodeId, PayloadId, RequestId, ServiceId, TaskId, UserId};
 use crate::keyvalue::{Batch, Key, Value};
@@ -15,6 +16,7 @@ use crate::payload::{PayloadData, PayloadKind, PayloadSpec};
 use crate::problem::Subject;
 use crate::registry::{AuthFrom, RegistryAuth};
 use crate::release::{Part, Release};
+use crate::source::SourceWrite;
 use crate::spec::{Availability, ClusterSpec, NodeRole, NodeSpec, ServiceSpec};
 use crate::time::Nanos;
 use crate::trust::RootChange;
@@ -249,6 +251,23 @@ pub enum Write {
     },
     /// Changes the settings for users. The first authority stays.
     SetAccess(Box<Access>),
+    /// Ends the hold of a service's update.
+    PromoteService {
+        id: ServiceId,
+    },
+    Source {
+        stack: String,
+        write: Box<SourceWrite>,
+    },
+    /// Has the leader look for a new image of a service now.
+    RefreshImage {
+        id: ServiceId,
+    },
+    /// Stores or removes records that still have these versions, together with the write that they record.
+    SetFollowed {
+        rows: Vec<(ServiceId, u64, Option<Followed>)>,
+        write: Option<Box<Write>>,
+    },
 }
 
 /// Direction of an update.

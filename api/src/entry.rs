@@ -9,6 +9,7 @@ use crate::access::{Access, Grants, Name, User};
 use crate::alert::Alert;
 use crate::automation::Scale;
 use crate::error::Error;
+use crate::follow::Followed;
 use crate::gateway::certificate::Certificate;
 use crate::generic::GenericResource;
 use crate::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId, UserId};
@@ -20,6 +21,7 @@ use crate::payload::{Payload, PayloadData, PayloadKind};
 use crate::problem::Subject;
 use crate::registry::ServiceAuth;
 use crate::release::{Part, Release, Step};
+use crate::source::Source;
 use crate::spec::Annotations;
 use crate::task::{DesiredState, TaskStatus};
 use crate::time::Time;
@@ -249,6 +251,10 @@ pub enum Change {
     /// Sets or removes the stacks that own names.
     SetOwners(Vec<(Name, Option<String>)>),
     SetAccess(Arc<Access>),
+    /// Sets or removes the source of a stack.
+    SetSource(String, Option<Arc<Source>>),
+    /// Sets or removes what is known about the tags that services follow. Removed with the service.
+    SetFollowed(Vec<(ServiceId, Option<Arc<Followed>>)>),
 }
 
 /// New tasks of one service and template, as columns.

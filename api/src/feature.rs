@@ -112,6 +112,8 @@ pub enum Feature {
     Spellings,
     /// Users, grants, and the audit log.
     Access,
+    /// Stages of updates, their judgement by requests, sources, and services that follow a tag.
+    Delivery,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -142,7 +144,8 @@ impl Feature {
             | Self::SwarmBackups
             | Self::Compose
             | Self::Spellings
-            | Self::Access => 12,
+            | Self::Access
+            | Self::Delivery => 12,
             Self::Test => 1_000,
         }
     }

@@ -138,6 +138,8 @@ ids! {
     JobId;
     /// A user, until its certificates are replaced.
     UserId;
+    /// A source. It is also the token of its webhook.
+    SourceId;
 }
 
 #[cfg(test)]

@@ -29,6 +29,8 @@ pub enum LogSelector {
     Access(TaskId),
     /// The audit log of a manager.
     Audit,
+    /// What a manager has deployed from a source, by [its id](crate::source::Source::log_id).
+    Source(TaskId),
 }
 
 /// A request for log lines.

@@ -183,6 +183,14 @@ impl Service {
     pub fn name(&self) -> &str {
         &self.spec.annotations.name
     }
+
+    /// The stage of its update, while that is in progress or paused.
+    pub fn stage(&self) -> Option<Stage> {
+        let is_open = |status: &&UpdateStatus| {
+            matches!(status.state, UpdateState::Updating | UpdateState::Paused)
+        };
+        self.update_status.as_ref().filter(is_open)?.progress?.stage
+    }
 }
 
 /// Progress of an update.
@@ -205,6 +213,30 @@ pub struct UpdateProgress {
     pub slots: u64,
     /// New tasks that exited by themselves while they were monitored.
     pub failures: u64,
+    /// Set if the update has stages, or is judged by its requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<Stage>,
+}
+
+/// The stage that an update is in.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stage {
+    /// Index into the service's [stages](crate::stages::Stages). Any higher one is the last stage.
+    pub number: u32,
+    pub since: Time,
+    /// Beginning of its hold, once its slots run the new version.
+    pub held_since: Option<Time>,
+}
+
+impl Stage {
+    #[must_use]
+    pub const fn next(self, now: Time) -> Self {
+        Self {
+            number: self.number.saturating_add(1),
+            since: now,
+            held_since: None,
+        }
+    }
 }
 
 /// Docker's update states.

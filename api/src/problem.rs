@@ -30,6 +30,10 @@ pub enum Object {
     Receiver,
     /// No problem: news for the receivers that ask for it.
     Notice,
+    /// The source of a stack.
+    Source,
+    /// The tag that a service follows.
+    Image,
 }
 
 impl Object {
@@ -48,6 +52,8 @@ impl Object {
             Self::Repository => "repository",
             Self::Receiver => "receiver",
             Self::Notice => "notice",
+            Self::Source => "source",
+            Self::Image => "image",
         }
     }
 
@@ -120,6 +126,9 @@ kinds! {
     NoCertificate "no certificate" "{} gets no certificate",
     CertificateExpires "certificate expires" "the certificate of {} expires",
     ReleaseFailed "release failed" "the last release of {} has failed",
+    SourceFailed "source failed" "the source of {} is not deployed",
+    FollowFailed "follow failed" "{} cannot follow its image",
+    NewImage "new image" "there is a new image for {}",
     BackupOverdue "backup overdue" "the backup of {} is overdue",
     BackupFailed "backup failed" "the backup of {} has failed",
     CheckFailed "check failed" "the swarm's backup cannot be read back",
@@ -138,6 +147,9 @@ impl Kind {
                 | Self::Starting
                 | Self::CertificateExpires
                 | Self::ReleaseFailed
+                | Self::SourceFailed
+                | Self::FollowFailed
+                | Self::NewImage
                 | Self::DiskFull
                 | Self::NodeWarning
         )

@@ -177,6 +177,11 @@ pub fn repository(text: &str) -> &str {
     Parts::split(text).repository
 }
 
+/// Splits a reference into its name with any tag, and its digest, which may be empty.
+pub fn name_and_digest(reference: &str) -> (&str, &str) {
+    reference.split_once('@').unwrap_or((reference, ""))
+}
+
 /// Adds the default tag to a reference that has neither tag nor digest.
 pub fn with_tag(text: &str) -> String {
     if repository(text) == text {

@@ -11,8 +11,9 @@ pub mod tables;
 
 use self::tables::{EncodedRows, EndpointChange};
 use crate::automation::Load;
+use crate::gateway::requests::Requests;
 use crate::generic::GenericResource;
-use crate::id::{NodeId, ServiceId, SessionId, TaskId};
+use crate::id::{NodeId, ServiceId, SessionId, SourceId, TaskId};
 use crate::network::NetworkAddress;
 use crate::object::{NodeDescription, Template};
 use crate::offline::Offline;
@@ -85,6 +86,11 @@ pub enum WorkerFrame {
     /// repeated while there are any. From the level of
     /// [`Feature::StrayCopies`](crate::feature::Feature::StrayCopies) on.
     Strays(Vec<StrayCopy>),
+    /// What the node's gateway has counted for the updates that are judged. From the level of
+    /// [`Feature::Delivery`](crate::feature::Feature::Delivery) on.
+    Requests(Vec<(ServiceId, Requests)>),
+    /// The webhook of a source was called. The same level.
+    Webhook(SourceId),
 }
 
 /// Reason why a worker closes its session.

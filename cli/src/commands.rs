@@ -10,8 +10,8 @@ use super::{
     container::commands as container,
     context, dashboard, deploy,
     example::EXAMPLE,
-    image, kv, login, network, node, payload, plugin, port_forward, route, service, stack, swarm,
-    system, top, up, user, volume,
+    image, kv, login, network, node, payload, plugin, port_forward, route, service, source, stack,
+    swarm, system, top, up, user, volume,
 };
 use wsw_api::worker_only::Part;
 
@@ -121,6 +121,12 @@ const TREE: Command = Command::group(
             "service",
             "Manage Swarm services",
             service::commands::SERVICE,
+        )
+        .needs(Part::Manager),
+        Command::group(
+            "source",
+            "Manage the Git repositories that stacks follow",
+            source::SOURCE,
         )
         .needs(Part::Manager),
         Command::group("stack", "Manage Swarm stacks", stack::commands::STACK).needs(Part::Manager),

@@ -239,7 +239,7 @@ pub fn header(image: &str) -> (&'static str, String) {
     )
 }
 
-/// Builds `X-Registry-Config`: the credentials of all registries that the file names, for a build with
+/// Builds `X-Registry-Config`: the credentials of all registries that the file or the variable names, for a build with
 /// several base images.
 pub fn all() -> (&'static str, String) {
     let config = settings::read();
@@ -248,6 +248,10 @@ pub fn all() -> (&'static str, String) {
         let known = config[section].as_object().into_iter().flatten();
         servers.extend(known.map(|(server, _)| (server.as_str(), find(server))));
     }
+    let given: Value =
+        serde_json::from_str(&std::env::var(VARIABLE).unwrap_or_default()).unwrap_or_default();
+    let named = given["auths"].as_object().into_iter().flatten();
+    servers.extend(named.map(|(server, _)| (server.as_str(), find(server))));
     servers.retain(|_, found| *found != AuthConfig::default());
     (
         "x-registry-config",

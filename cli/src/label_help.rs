@@ -25,6 +25,7 @@ pub(crate) const fn heading(group: Group) -> (&'static str, &'static str) {
         in a stack file. A change rolls out like any other change of a task.";
     match group {
         Group::Automation => ("Scaling, schedules and order of start", OF_SERVICE),
+        Group::Delivery => ("Stages, errors and new images", OF_SERVICE),
         Group::Route => (
             "Routes",
             "Set these on the service. For a second route with other settings, insert a name, as in \

@@ -47,6 +47,7 @@ mod route;
 mod service;
 mod session;
 mod settings;
+mod source;
 mod spec;
 mod stack;
 mod stream;
@@ -65,6 +66,7 @@ mod volume;
 mod wrap;
 
 use std::process::ExitCode;
+use wsw_api::source::Deployment;
 
 pub use session::Session;
 
@@ -106,6 +108,25 @@ pub fn run(words: &[String]) -> ExitCode {
     }
 }
 
+/// Runs `wsw deploy` for a source, as the daemon describes it on the standard input.
+pub fn deploy_commit() -> ExitCode {
+    let deployed = || {
+        let deployment: Deployment =
+            serde_json::from_reader(std::io::stdin().lock()).map_err(std::io::Error::from)?;
+        let args::Outcome::Run { root, leaf, .. } =
+            args::parse(&commands::ROOT, &deployment.arguments)?
+        else {
+            return Err(errors::Error::plain("the daemon has named no command"));
+        };
+        block_on(deploy::unattended::run(
+            connect::session(&root)?,
+            leaf,
+            &deployment,
+        ))
+    };
+    deployed().map_or_else(|error| failed(&error), |()| ExitCode::SUCCESS)
+}
+
 fn execute(
     command: &'static args::Command,
     root: &args::Matches,
@@ -129,10 +150,14 @@ fn execute(
         true => connect::unused()?,
         false => connect::session(root)?,
     };
+    block_on(run(session, leaf))
+}
+
+fn block_on(command: impl Future<Output = Result<(), errors::Error>>) -> Result<(), errors::Error> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
-    runtime.block_on(run(session, leaf))
+    runtime.block_on(Box::pin(command))
 }
 
 fn failed(error: &errors::Error) -> ExitCode {

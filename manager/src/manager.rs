@@ -151,6 +151,11 @@ impl<RT: AsyncRuntime> Manager<RT> {
         self.0.view.confirmed.subscribe()
     }
 
+    /// Subscribes to the calls of sources' webhooks, which only a leader gets.
+    pub fn webhooks(&self) -> broadcast::Receiver<wsw_api::id::SourceId> {
+        self.0.view.webhooks.subscribe()
+    }
+
     /// Opens a connection for a worker: of this process without `from`, else of another node. When
     /// both channels close, the session has closed and the worker has to connect again.
     pub fn connect(

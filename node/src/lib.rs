@@ -39,5 +39,6 @@ pub use container_defaults::container_defaults;
 pub use data_root::{PidFile, prepare as lock_data_root};
 pub use engine_labels::engine_labels;
 pub use network_defaults::use_proxies;
+pub use node::delivery::confine as confine_deployment;
 pub use node::{Flags, Node};
 pub use wsw_worker::memory::budget;

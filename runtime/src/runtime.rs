@@ -36,6 +36,8 @@ use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId, labels};
 use wsw_archive::files;
 use wsw_images::{Images, runnable};
+use wsw_shim_common::binary::Binary;
+use wsw_shim_common::users::User;
 
 /// The executor of a node, with its stores.
 pub struct Runtime {
@@ -48,6 +50,7 @@ pub struct Runtime {
     defaults: wsw_api::defaults::NodeDefaults,
     pub(crate) network_defaults: wsw_api::network::NetworkDefaults,
     pub(crate) gateway: GatewayHome,
+    source_user: Option<User>,
     shipper: OnceLock<Arc<dyn LogShipper>>,
     me: Weak<Runtime>,
 }
@@ -72,6 +75,7 @@ impl Runtime {
         }
         let Stores {
             gateway,
+            users,
             images,
             volumes,
             payloads,
@@ -86,6 +90,7 @@ impl Runtime {
             defaults: config.containers.node,
             network_defaults: config.containers.network,
             gateway,
+            source_user: users.source,
             shipper: OnceLock::new(),
             me: me.clone(),
         }))
@@ -110,6 +115,16 @@ impl Runtime {
     pub fn missing_limits(&self) -> wsw_api::cgroup::MissingLimits {
         let missing = self.containers().map(|oci| oci.missing_limits());
         missing.unwrap_or_default()
+    }
+
+    /// The daemon's own binary.
+    pub fn binary(&self) -> &Binary {
+        &self.gateway.binary
+    }
+
+    /// User that deploys sources; none without root.
+    pub fn source_user(&self) -> Option<User> {
+        self.source_user
     }
 
     /// Volumes of this node.

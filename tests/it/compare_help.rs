@@ -155,6 +155,8 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("service", "exec"),
     ("service", "stats"),
     ("service", "why"),
+    ("service", "promote"),
+    ("service", "refresh"),
     ("service", "restart"),
     ("service", "start"),
     ("service", "stop"),

@@ -134,6 +134,17 @@ impl Sample {
 impl Meter {
     /// Measures and reports for ever.
     pub async fn run(self) {
+        // Not in the same loop: an update must not wait for a shim that hangs.
+        let requests = async {
+            loop {
+                tokio::time::sleep(MIN_INTERVAL).await;
+                self.board.loads.set_requests(self.gateway.requests().await);
+            }
+        };
+        tokio::join!(self.report_load(), requests);
+    }
+
+    async fn report_load(&self) {
         let (mut last, mut measured_at) = (Sample::default(), Instant::now());
         let mut pause = MIN_INTERVAL;
         loop {

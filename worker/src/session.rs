@@ -146,6 +146,8 @@ impl Session {
                     || !self.volumes.is_empty()
                     || self.strays.is_some()
                     || (!paused && self.has_statuses(board))
+                    || (self.knows(Feature::Delivery)
+                        && (board.waking.has_webhooks() || board.loads.has_requests()))
                     || (self.knows(Feature::Scaling)
                         && (board.waking.has_requests() || board.loads.has_report()))))
     }
@@ -186,6 +188,8 @@ impl Session {
             Some(frame)
         } else if let Some(loads) = self.loads(board) {
             Some(WorkerFrame::Load(loads))
+        } else if let Some(frame) = self.delivery(board) {
+            Some(frame)
         } else {
             self.heartbeat.then_some(WorkerFrame::Heartbeat)
         };
@@ -201,6 +205,13 @@ impl Session {
     fn loads(&self, board: &Board) -> Option<Vec<(ServiceId, Load)>> {
         let loads = self.knows(Feature::Scaling).then(|| board.loads.take())?;
         (!loads.is_empty()).then_some(loads)
+    }
+
+    fn delivery(&self, board: &Board) -> Option<WorkerFrame> {
+        self.knows(Feature::Delivery).then_some(())?;
+        let reports = Some(board.loads.take_requests()).filter(|it| !it.is_empty());
+        (reports.map(WorkerFrame::Requests))
+            .or_else(|| board.waking.take_webhook().map(WorkerFrame::Webhook))
     }
 
     fn statuses(&mut self, board: &Board) -> Option<WorkerFrame> {

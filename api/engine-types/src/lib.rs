@@ -28,6 +28,7 @@ pub mod release;
 pub mod route;
 pub mod schema;
 pub mod service;
+pub mod source;
 pub mod stats;
 pub mod swarm;
 pub mod system;

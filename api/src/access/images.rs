@@ -24,6 +24,9 @@ pub struct ImageRules {
 pub struct BuildRules {
     pub images: ImageRules,
     pub is_privileged: bool,
+    /// Nobody waits for it, so tasks get the CPUs first.
+    #[serde(default)]
+    pub is_unattended: bool,
 }
 
 impl Name {

@@ -61,6 +61,13 @@ pub struct User {
 }
 
 impl User {
+    /// Beginning of the names of the users that deploy sources. No other name has a colon.
+    pub const SOURCE: &str = "source:";
+
+    pub fn is_source(&self) -> bool {
+        self.name.starts_with(Self::SOURCE)
+    }
+
     pub fn is_admin(&self) -> bool {
         self.role == Role::Admin
     }

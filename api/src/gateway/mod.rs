@@ -12,6 +12,7 @@ pub mod htpasswd;
 pub mod labels;
 pub mod path;
 mod pattern;
+pub mod requests;
 pub mod route;
 pub mod settings;
 pub mod shim;

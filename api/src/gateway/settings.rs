@@ -31,6 +31,9 @@ pub struct Serving {
     /// Tasks get the empty segments of a path.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub keeps_slashes: bool,
+    /// Sources whose webhooks the gateway accepts. They come from the state, not from the config.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub webhooks: Vec<crate::id::SourceId>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]

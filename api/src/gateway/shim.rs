@@ -8,8 +8,9 @@
 //! A daemon replaces the process of another binary, so only `State`, `Listeners` and `Retire` have to
 //! work between versions.
 
+use super::requests::Requests;
 use super::table::Changes;
-use crate::id::ServiceId;
+use crate::id::{ServiceId, SourceId};
 use crate::usage::ServedCount;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -39,6 +40,8 @@ pub enum Command {
     /// Asks for the requests of these services.
     Served(Vec<ServiceId>),
     Counts,
+    /// Asks for the reports about the updates that are judged.
+    Requests,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,6 +52,7 @@ pub enum Answer {
     Listeners(Vec<Listener>),
     Served(Vec<(ServiceId, ServedCount)>),
     Counts(Counts),
+    Requests(Vec<(ServiceId, Requests)>),
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,7 +77,7 @@ pub struct Listener {
 /// Socket on which the gateway [hands over](crate::shim::Handover) its connections to tasks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Channel {
-    /// For tasks that no shim reaches. A message without a descriptor is a [`Wake`].
+    /// For tasks that no shim reaches. A message without a descriptor is a [`Wake`] or a [`Webhook`].
     Daemon,
     /// The net shim, for containers of all nodes.
     Net,
@@ -83,6 +87,12 @@ pub enum Channel {
 /// Requests wait for this service, which sleeps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Wake(pub ServiceId);
+
+/// The webhook of this source was called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Webhook {
+    pub source: SourceId,
+}
 
 /// Counters since the start of the process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

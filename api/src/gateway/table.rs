@@ -4,6 +4,7 @@
 //! keys, so no node writes it to disk.
 
 use super::certificate::Challenge;
+use super::requests::Judged;
 use super::route::Route;
 use super::settings::Serving;
 use crate::id::{NodeId, ServiceId, TaskId};
@@ -47,6 +48,8 @@ pub enum Row {
 pub struct ServiceRow {
     pub name: String,
     pub state: ServiceState,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judged: Option<Judged>,
 }
 
 /// What a request can expect while no task takes it.
@@ -68,4 +71,7 @@ pub struct TaskRow {
     /// Number of the task's Wasm shim. The daemon sets it for tasks of its own node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shim: Option<u32>,
+    /// Version of its template; none from a leader of an earlier version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub template: Option<u64>,
 }

@@ -49,6 +49,8 @@ pub struct Label {
 pub enum Group {
     /// Of a service: scaling, schedules and the order of start.
     Automation,
+    /// Of a service: stages, errors and new images.
+    Delivery,
     /// Of a service. The name of a route may stand before the last part.
     Route,
     /// Of a service: addresses, placement and stopping.
@@ -169,7 +171,7 @@ pub fn is_of_service(name: &str) -> bool {
         || name.starts_with(HTTP_PREFIX)
         || matches!(
             group(name),
-            Some(Group::Automation | Group::Service | Group::Outage)
+            Some(Group::Automation | Group::Delivery | Group::Service | Group::Outage)
         )
 }
 

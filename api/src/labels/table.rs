@@ -31,6 +31,7 @@ macro_rules! labels {
     };
 }
 
+const DELIVERY: Option<Feature> = Some(Feature::Delivery);
 const OPTIONS: Option<Feature> = Some(ServiceOptions);
 /// A boolean of a service. Versions 0.1.0 and 0.2.0 stored any value there, and a stored `wsw.stopped=1` must
 /// not stop its service at an upgrade. So these do not have the other spellings of [`Boolean`].
@@ -59,6 +60,25 @@ labels! {
             compose: Translated("depends_on");
         /// Moves tasks when nodes return or join.
         REBALANCE = "wsw.rebalance": TRUE_OR_FALSE, default: "false";
+    }
+    Delivery {
+        /// Stages of an update: numbers or shares of its slots, or constraints for the nodes of a global service.
+        /// The rest is the last stage.
+        UPDATE_STAGES = "wsw.update.stages": Text("a growing list such as 1,25% or node.labels.ring==0"),
+            feature: DELIVERY;
+        /// Pause after each stage. With `manual`, it lasts until `wsw service promote`.
+        UPDATE_HOLD = "wsw.update.hold": Text("a duration such as 5m, or manual"), default: "1m", feature: DELIVERY;
+        /// An update fails if the new version's share of failed requests is this much above that of the old one.
+        UPDATE_MAX_ERRORS = "wsw.update.max-errors": Text("a share such as 0.5%, or off"),
+            default: "1%", feature: DELIVERY;
+        /// Times at which the swarm looks for a new image with the service's tag.
+        FOLLOW = "wsw.follow": Text("a schedule such as \"0 4 * * *\" or @daily"), feature: DELIVERY;
+        /// Time zone of the schedule.
+        FOLLOW_ZONE = "wsw.follow.zone": Text("a zone such as Europe/Berlin"), default: "UTC", feature: DELIVERY;
+        /// Time for which the tag must have named the same new image.
+        FOLLOW_AGE = "wsw.follow.age": Text("a duration such as 48h"), default: "0", feature: DELIVERY;
+        /// With `notify`, a new image is only reported.
+        FOLLOW_MODE = "wsw.follow.mode": Choice(&["release", "notify"]), default: "release", feature: DELIVERY;
     }
     Route {
         /// Domain names that lead to the service, each with an optional path.

@@ -52,6 +52,7 @@ pub(super) async fn all(
     session: &Session,
     matches: &Matches,
     stack: &mut Stack,
+    is_unattended: bool,
 ) -> Result<(), Error> {
     if stack.builds.is_empty() && stack.never_pulled.is_empty() {
         return Ok(());
@@ -60,6 +61,7 @@ pub(super) async fn all(
     let builder = Builder {
         session,
         matches,
+        is_unattended,
         platforms: platforms(&session.client.get::<Vec<Node>>("/nodes", &[]).await?),
         display: RefCell::new(Display::new(false)),
     };
@@ -194,6 +196,8 @@ fn platforms(nodes: &[Node]) -> Vec<String> {
 struct Builder<'a> {
     session: &'a Session,
     matches: &'a Matches,
+    /// The whole output goes to a log.
+    is_unattended: bool,
     platforms: Vec<String>,
     display: RefCell<Display>,
 }
@@ -207,7 +211,7 @@ impl Builder<'_> {
 
     async fn build(&self, build: &Build) -> Result<(), Error> {
         let began = Instant::now();
-        let mut last = VecDeque::new();
+        let (mut last, mut is_pulling) = (VecDeque::new(), false);
         let built = async {
             let (answer, sent) = self.start(build).await?;
             let shown = progress::show_at(answer, true, Destination::Output, |message| {
@@ -216,13 +220,18 @@ impl Builder<'_> {
                     .lines()
                     .filter(|line| !line.trim().is_empty())
                 {
-                    if line.starts_with("Step ") && output::stdout_is_terminal() {
-                        let _ = self.show(build, line);
+                    if line.starts_with("Step ") {
+                        is_pulling = line.to_ascii_uppercase().contains(" : FROM ");
+                        if output::stdout_is_terminal() {
+                            let _ = self.show(build, line);
+                        }
                     }
-                    last.push_back(format!(
-                        "  | {}\n",
-                        plain(&line.replace("\x1b[91m", "").replace("\x1b[0m", ""))
-                    ));
+                    let line = plain(&line.replace("\x1b[91m", "").replace("\x1b[0m", ""));
+                    if self.is_unattended {
+                        let _ = output::line(&format!("{} | {line}", build.name));
+                        continue;
+                    }
+                    last.push_back(format!("  | {line}\n"));
                     last.drain(..last.len().saturating_sub(LAST_LINES));
                 }
             });
@@ -238,9 +247,14 @@ impl Builder<'_> {
             }
             Err(error) => {
                 let (name, output) = (&build.name, last.into_iter().collect::<String>());
-                Err(Error::Plain(format!(
-                    "{output}The build of {name} failed: {error}\nNothing was deployed."
-                )))
+                let text =
+                    format!("{output}The build of {name} failed: {error}\nNothing was deployed.");
+                let may_pass = is_pulling
+                    || matches!(error, Error::Connect(_) | Error::Daemon { status: 503, .. });
+                Err(match self.is_unattended && may_pass {
+                    true => super::unattended::try_again(text),
+                    false => Error::Plain(text),
+                })
             }
         }
     }

@@ -147,7 +147,7 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
         request,
         ..Default::default()
     };
-    release::run(&session, stack, restored, &matches, false).await
+    release::run(&session, stack, restored, &matches, release::Review::None).await
 }
 
 /// Returns the release before the one that runs; after a pause, the last that completed.

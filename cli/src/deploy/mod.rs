@@ -13,8 +13,12 @@ mod own_images;
 mod plan;
 mod release;
 mod translate;
+pub mod unattended;
 
 use std::{path::Path, process::Stdio};
+
+use release::Review;
+use wsw_api::source::Deployment;
 
 use crate::{
     Session,
@@ -25,6 +29,9 @@ use crate::{
     errors::Error,
     output,
 };
+
+/// Digits of a commit's id in the history, as many as `git describe` has.
+const SHORT_COMMIT: usize = 7;
 
 const DRY_RUN: Flag = Flag::boolean("dry-run", "Show the plan, and change nothing");
 const TIMEOUT: Flag = Flag::duration(
@@ -70,9 +77,23 @@ pub const DEPLOY: Command = Command::leaf(
 .needs(wsw_api::worker_only::Part::Manager);
 
 async fn run(session: Session, matches: Matches) -> Result<(), Error> {
+    deploy(session, matches, None).await
+}
+
+/// `source` is set when the swarm itself deploys a commit.
+async fn deploy(
+    session: Session,
+    matches: Matches,
+    source: Option<&Deployment>,
+) -> Result<(), Error> {
+    let here = std::env::current_dir()?;
+    let variables = source
+        .map(|it| project::variables_of(&it.variables))
+        .transpose();
+    let variables = variables.map_err(|why| Error::Plain(format!("--env-secret: {why}")))?;
     let project = project::load(project::Options {
-        directory: std::env::current_dir()?,
-        environment: compose::environment(),
+        directory: here.clone(),
+        environment: variables.unwrap_or_else(compose::environment),
         files: matches.list("file"),
         env_files: matches.list("env-file"),
         name: matches.text_or("project-name", ""),
@@ -84,10 +105,14 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.on("print") {
         return output::line(&format!("{:#}", project.model).replace('$', "$$"));
     }
+    if source.is_some() {
+        unattended::check_project(&project, &here, &matches)?;
+    }
     let info = session.manager().await?;
     check_role(&session, &project.name).await?;
     let is_local = cfg!(target_os = "linux") && matches!(session.client.host(), Host::Unix(_));
-    let node = is_local.then(|| info.swarm().node_id());
+    // A checkout is removed, so no task can mount its files.
+    let node = (is_local && source.is_none()).then(|| info.swarm().node_id());
     let earlier = fill::earlier(&session, &project.name).await?;
     let stack = translate::stack(&project, &matches.args, node, &earlier);
     let mut stack = stack.map_err(Error::Plain)?;
@@ -99,7 +124,7 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::line(&format!("Project {} ({})", project.name, files.join(", ")))?;
     release::warn(&stack.warnings);
     own_images::rename(&session, &project.name, &mut stack).await?;
-    build::all(&session, &matches, &mut stack).await?;
+    build::all(&session, &matches, &mut stack, source.is_some()).await?;
     for service in stack.request.services.iter_mut().flatten() {
         service.pull = Some(service.pull() || matches.on("pull"));
         let image = service.spec().task().container().image();
@@ -107,8 +132,16 @@ async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             .on("with-registry-auth")
             .then(|| credentials::header(image).1);
     }
-    stack.request.commit = commit(&project.directory);
-    release::run(&session, &project.name, stack, &matches, !matches.on("yes")).await
+    stack.request.commit = match source {
+        Some(source) => source.commit.get(..SHORT_COMMIT).map(str::to_owned),
+        None => commit(&project.directory),
+    };
+    let review = match source {
+        Some(source) if !source.is_forced => Review::Data,
+        _ if matches.on("yes") => Review::None,
+        _ => Review::Person,
+    };
+    release::run(&session, &project.name, stack, &matches, review).await
 }
 
 /// Refuses a user at once, and not in the words of the first build.

@@ -51,13 +51,22 @@ pub(super) fn warn(warnings: &[String]) {
     }
 }
 
+/// Check of a plan before it is carried out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Review {
+    None,
+    /// For a source.
+    Data,
+    Person,
+}
+
 /// Shows the plan, and carries it out unless this is a dry run.
 pub(super) async fn run(
     session: &Session,
     stack: &str,
     translated: Stack,
     matches: &Matches,
-    asks: bool,
+    review: Review,
 ) -> Result<(), Error> {
     let Stack {
         mut request,
@@ -70,7 +79,7 @@ pub(super) async fn run(
         .find_map(|it| std::env::var(it).ok());
     request.timeout = matches.nanos("timeout").and_then(|it| it.try_into().ok());
     let is_dry = matches.on("dry-run");
-    let is_in_two_steps = asks || !paths.is_empty();
+    let is_in_two_steps = review != Review::None || !paths.is_empty();
     let mut plan = send(session, stack, &request, is_dry || is_in_two_steps).await?;
     let (fills, warnings) = fill::survey(session, &paths, &plan).await?;
     for line in &mut plan.data {
@@ -99,7 +108,10 @@ pub(super) async fn run(
     if is_dry {
         return Ok(());
     }
-    if asks {
+    if review == Review::Data {
+        super::unattended::check_data(stack, &plan)?;
+    }
+    if review == Review::Person {
         let answer = confirm::ask(&format!("Deploy {stack} as release {}?", plan.number));
         answer.map_err(|_| {
             Error::plain("Nothing was deployed. To deploy without the question, use --yes.")
@@ -107,7 +119,12 @@ pub(super) async fn run(
         request.token = Some(plan.token);
     }
     if is_in_two_steps {
-        fill::all(session, &fills).await?;
+        fill::all(session, &fills)
+            .await
+            .map_err(|error| match review {
+                Review::Data => super::unattended::try_again(error.to_string()),
+                _ => error,
+            })?;
         let shown = plan.warnings;
         plan = send(session, stack, &request, false).await?;
         plan.warnings.retain(|it| !shown.contains(it));

@@ -94,6 +94,13 @@ pub const SERVICE: &[Command] = &[
     .flags(&[LIST])
     .aliases(&["list"], &["service ls", "service list"]),
     Command::leaf(
+        "promote",
+        "SERVICE",
+        "End the hold of an update, and begin its next stage",
+        Arity::Exact(1),
+        go!(super::delivery::promote),
+    ),
+    Command::leaf(
         "ps",
         "[OPTIONS] SERVICE [SERVICE...]",
         "List the tasks of one or more services",
@@ -101,6 +108,13 @@ pub const SERVICE: &[Command] = &[
         go!(super::ps::run),
     )
     .flags(&[TASKS]),
+    Command::leaf(
+        "refresh",
+        "SERVICE",
+        "Look for a new image now, as at the times of the label wsw.follow",
+        Arity::Exact(1),
+        go!(super::delivery::refresh),
+    ),
     Command::leaf(
         "restart",
         "[OPTIONS] SERVICE [SERVICE...]",

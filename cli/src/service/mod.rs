@@ -2,7 +2,8 @@
 
 pub mod commands;
 pub mod create;
-pub mod exec;
+pub mod delivery;
+mod exec;
 pub mod flags;
 pub mod inspect;
 pub mod lifecycle;

@@ -2,14 +2,15 @@
 //! event.
 //!
 //! Owns: dirty marks between two plans, one wake-up time per service (delays, time-outs), and the
-//! backlogs of updates. It lasts as long as a leadership; a new one starts with everything
+//! backlogs of updates with the reports of their requests. It lasts as long as a leadership; a new one starts with everything
 //! dirty.
 //! Invariant: a mark is removed only by the plan that handles it.
 
-use crate::plan::{Backlog, Dirty, Plan};
-use crate::store::ChangeSet;
+use crate::plan::{Backlog, Dirty, Plan, Reports};
+use crate::store::{ChangeSet, Store};
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::id::ServiceId;
+use wsw_api::gateway::requests::Requests;
+use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::time::Time;
 
 /// Objects to plan, and when.
@@ -21,6 +22,7 @@ pub struct Agenda {
     /// Services that wait for another one ([`Plan::held`]).
     held: BTreeMap<ServiceId, Option<ServiceId>>,
     backlogs: BTreeMap<ServiceId, Backlog>,
+    pub(crate) reports: Reports,
     /// Time at which a release is due.
     pub(crate) release_at: Option<Time>,
 }
@@ -59,6 +61,21 @@ impl Agenda {
         self.dirty.services.extend(free.map(|(held, _)| *held));
     }
 
+    /// Records what a node's gateway has counted, and marks the updates that this may fail.
+    pub fn report(
+        &mut self,
+        view: &Store,
+        node: NodeId,
+        rows: Vec<(ServiceId, Requests)>,
+        now: Time,
+    ) {
+        for (service, report) in rows {
+            if self.reports.add(view, (node, service), report, now) {
+                self.dirty.slots.entry(service).or_default();
+            }
+        }
+    }
+
     /// Marks everything: for the periodic sweep, or after a refused or lost entry.
     pub fn mark_all(&mut self) {
         self.dirty.all = true;
@@ -84,6 +101,8 @@ impl Agenda {
             self.at.remove(&service);
             dirty.services.insert(service);
         }
+        self.reports.since.get_or_insert(now);
+        dirty.reports = self.reports.clone();
         dirty.backlogs = self.backlogs.clone();
         // The plan returns the backlogs that it is given, unless their services are gone.
         self.backlogs.retain(|service, backlog| {

@@ -97,6 +97,7 @@ impl Draft {
     pub fn plan(&mut self, agenda: &mut Agenda, mint: &mut Mint<'_>) -> Plan {
         agenda.release_at = self.advance_releases(mint);
         agenda.touch(&self.touched);
+        agenda.reports.prune(&self.copy);
         let plan = plan(&self.copy, &agenda.take(self.now), self.now, mint);
         agenda.absorb(&plan);
         for piece in &plan.pieces {

@@ -31,6 +31,7 @@ pub mod encoding;
 pub mod feature_level;
 #[cfg(test)]
 mod fixture;
+pub mod follow;
 #[cfg(test)]
 mod garbage;
 pub mod gateway;
@@ -48,6 +49,7 @@ mod refusal;
 pub mod release;
 pub mod restore;
 mod revision;
+pub mod sources;
 pub mod store;
 pub mod strays;
 mod subnets;

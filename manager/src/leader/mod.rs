@@ -272,6 +272,14 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
                     self.ids.mint()
                 });
         self.changes.extend(changes);
+        for (node, rows) in self.workers.requests.drain(..) {
+            self.agenda
+                .report(&self.view.store(), node, rows, self.clock.now());
+        }
+        for source in self.workers.webhooks.drain(..) {
+            // An error means that nobody listens.
+            let _ = self.view.webhooks.send(source);
+        }
     }
 
     /// Begins a rest if nothing but heartbeats arrives, so that the loop wakes once for many of them.

@@ -18,7 +18,8 @@ use crate::raft::timing;
 use std::collections::{BTreeMap, BTreeSet};
 use tracing::{debug, info};
 use wsw_api::entry::Change;
-use wsw_api::id::{NodeId, SessionId};
+use wsw_api::gateway::requests::Requests;
+use wsw_api::id::{NodeId, ServiceId, SessionId, SourceId};
 use wsw_api::session::{ManagerFrame, Managers, WorkerFrame, stretch};
 use wsw_api::spec::NodeRole;
 use wsw_api::time::Time;
@@ -40,6 +41,9 @@ pub struct Workers {
     /// Index of the state that the sessions know.
     index: u64,
     autoscale: Autoscale,
+    /// Reports of gateways and calls of webhooks that the leader loop has not taken yet.
+    pub requests: Vec<(NodeId, Vec<(ServiceId, Requests)>)>,
+    pub webhooks: Vec<SourceId>,
     connections: BTreeMap<ConnectionId, Connection>,
     by_node: BTreeMap<NodeId, ConnectionId>,
     /// Status frames whose changes are part of the next entries.
@@ -74,6 +78,8 @@ impl Workers {
             sessions: Sessions::new(heartbeat),
             index: 0,
             autoscale: Autoscale::default(),
+            requests: Vec::new(),
+            webhooks: Vec::new(),
             connections,
             by_node,
             unacknowledged: Vec::new(),
@@ -199,6 +205,10 @@ impl Workers {
                         if let Some(service) = received.wake {
                             self.autoscale.wake(service);
                         }
+                        if !received.requests.is_empty() {
+                            self.requests.push((node, received.requests));
+                        }
+                        self.webhooks.extend(received.webhook);
                         if received.closed {
                             self.close(id);
                         }

@@ -29,6 +29,9 @@ use tracing::{info, warn};
 use wsw_api::entry::{ApplyResult, Entry};
 use wsw_planner::{ChangeSet, Store};
 
+/// Calls of webhooks that wait to be read. A lost one delays a commit until the source's next request.
+const MAX_WEBHOOKS: usize = 256;
+
 /// Room that a snapshot needs besides its estimated size.
 const SNAPSHOT_MARGIN_BYTES: u64 = 1024 * 1024;
 
@@ -60,6 +63,8 @@ pub struct View {
     pub events: Events,
     /// Index up to which all gateways have the challenges of certificates, while this manager leads.
     pub confirmed: watch::Sender<u64>,
+    /// Sources whose webhooks were called, while this manager leads.
+    pub webhooks: tokio::sync::broadcast::Sender<wsw_api::id::SourceId>,
     /// Measurements of the leader loop.
     pub work: LeaderWork,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time, as last known here.
@@ -90,6 +95,7 @@ impl Default for View {
             storage_error: watch::Sender::new(None),
             events: Events::default(),
             confirmed: watch::Sender::new(0),
+            webhooks: tokio::sync::broadcast::Sender::new(MAX_WEBHOOKS),
             work: LeaderWork::default(),
             wall_ahead: AtomicI64::new(0),
             observer: None,

@@ -61,5 +61,5 @@ pub use route_table::rules;
 pub use router::{discovery_router, router};
 pub use routes::ownership::admit_build;
 pub use rule::{Rule, Scope};
-pub use server::{PeerServer, serve};
+pub use server::{PeerServer, serve, serve_source};
 pub use user_server::serve_users;

@@ -7,10 +7,10 @@ use crate::call::Call;
 use crate::error::Answer;
 use crate::routes::{
     archive, attach, audit, build, build_cache, buildkit, cluster_volumes, connect, connections,
-    containers, control, create, diagnosis, disk_usage, events, exec, gateway, grants, images,
-    keyvalue, layers, login, logs, monitoring, networks, nodes, overview, payloads, picture,
-    plugins, problems, releases, remove, services, stats, swarm, system, tasks, top, transfers,
-    usage, users, volume_transfers, volumes, wait,
+    containers, control, create, delivery, diagnosis, disk_usage, events, exec, gateway, grants,
+    images, keyvalue, layers, login, logs, monitoring, networks, nodes, overview, payloads,
+    picture, plugins, problems, releases, remove, services, sources, stats, swarm, system, tasks,
+    top, transfers, usage, users, volume_transfers, volumes, wait,
 };
 use crate::rule::{Rule, Scope};
 use futures_util::future::BoxFuture;
@@ -186,6 +186,9 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/usage" (View in Filtered) => usage::of_swarm;
     GET "/wsw/services/{}/why" (View in Service) => diagnosis::why;
     GET "/wsw/services/{}/overview" (View in Service) => overview::of_service;
+    POST "/wsw/services/{}/promote" (Operate in Service, "service promote") => delivery::promote;
+    GET "/wsw/services/{}/image" (View in Service) => delivery::image;
+    POST "/wsw/services/{}/image" (Deploy in Service, "service refresh") => delivery::refresh;
     GET "/wsw/problems" (View in Filtered) => problems::list;
     POST "/wsw/alerts/test" (Admin, "alert test") => problems::test;
     POST "/wsw/alerts/mute" (Admin, "alert mute") => problems::mute;
@@ -214,6 +217,15 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     POST "/wsw/stacks/{}/releases" (Operate in Stack, "release") => releases::create;
     DELETE "/wsw/stacks/{}/releases" (Deploy in Stack, "release prune") => releases::prune;
     POST "/wsw/stacks/{}/cancel" (Operate in Stack, "release cancel") => releases::cancel;
+    GET "/wsw/sources" (View in Filtered) => sources::list;
+    GET "/wsw/stacks/{}/source" (View in Stack) => sources::inspect;
+    POST "/wsw/stacks/{}/source" (Admin in Stack, "source add") => sources::add;
+    DELETE "/wsw/stacks/{}/source" (Admin in Stack, "source remove") => sources::remove;
+    POST "/wsw/stacks/{}/source/update" (Admin in Stack, "source update") => sources::update;
+    POST "/wsw/stacks/{}/source/sync" (Operate in Stack, "source sync") => sources::sync;
+    POST "/wsw/stacks/{}/source/pause" (Operate in Stack, "source pause") => sources::pause;
+    POST "/wsw/stacks/{}/source/resume" (Operate in Stack, "source resume") => sources::resume;
+    GET "/wsw/stacks/{}/source/logs" (Operate in Stack) => logs::source;
     GET "/wsw/kv" (View in Filtered) => keyvalue::list;
     GET "/wsw/kv/{}" (Operate in Store) => keyvalue::keys;
     DELETE "/wsw/kv/{}" (Deploy in Store, "store remove") => keyvalue::remove_store;

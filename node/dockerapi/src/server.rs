@@ -11,6 +11,7 @@ use crate::poll_limit::PollLimit;
 use crate::router::Shared;
 use crate::stream_limit::MAX_STREAMS;
 use axum::Router;
+use futures_util::future::{FutureExt, OptionFuture};
 use http::StatusCode;
 use hyper::body::Incoming;
 use hyper::service::{Service, service_fn};
@@ -24,6 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio_util::sync::CancellationToken;
+use wsw_api::access::User;
 use wsw_api::peer_api::Purpose;
 
 /// Connections reserved for short requests; streams cannot use them. Further connections wait in
@@ -62,6 +64,36 @@ pub async fn serve(listener: UnixListener, router: Router, shutdown: impl Future
         tracing::debug!("closing open API streams");
     }
     connections.shutdown().await;
+}
+
+/// Serves the API to the one process that deploys a commit of a source, as the user of that attempt. Dropping the
+/// future closes its connections.
+pub async fn serve_source(
+    listener: UnixListener,
+    backend: Arc<dyn Backend>,
+    user: &User,
+    pid: Option<u32>,
+) {
+    let router = Shared::new(backend).router(Client::User(user.id));
+    let (graceful, limit) = (GracefulShutdown::new(), PollLimit::shared());
+    let start = |stream: UnixStream| {
+        let peer = stream.peer_cred().ok().and_then(|it| it.pid());
+        let is_own = peer.is_some() && peer == pid.map(u32::cast_signed);
+        let origin = Origin {
+            user: user.name.clone(),
+            ..Origin::default()
+        };
+        let served = is_own.then(|| connection(stream, router.clone(), origin, graceful.watcher()));
+        limit.limit(Box::pin(OptionFuture::from(served).map(drop)))
+    };
+    wsw_listener::serve(
+        listener,
+        "the socket of a source",
+        SHORT_CONNECTIONS,
+        std::future::pending(),
+        start,
+    )
+    .await;
 }
 
 /// Names the local account of a client. The daemon itself connects for the clients of `-H tcp://` and of its

@@ -210,7 +210,7 @@ fn nodes(store: &Store, of: LogSelector, own: NodeId) -> BTreeSet<NodeId> {
             .filter(|node| node.id != own && wsw_planner::store::has_gateway(node))
             .map(|node| node.id)
             .collect(),
-        LogSelector::Audit => (store.managers().map(|node| node.id))
+        LogSelector::Audit | LogSelector::Source(_) => (store.managers().map(|node| node.id))
             .filter(|node| *node != own)
             .collect(),
         LogSelector::Service(id) => store

@@ -9,8 +9,9 @@
 //! Never: reads a Dockerfile.
 
 mod container;
-mod git;
+pub(super) mod git;
 pub(crate) mod remote;
+pub(super) mod ssh;
 
 use super::Node;
 use crate::host;
@@ -351,7 +352,7 @@ impl Host for BuildHost {
     }
 
     async fn commit(&self, repository: &Repository) -> Result<String, Error> {
-        git::commit(repository).await
+        git::commit(repository.into(), git::TAGS_FIRST).await
     }
 
     async fn check_out(
@@ -361,6 +362,6 @@ impl Host for BuildHost {
         keeps_git_directory: bool,
         directory: &Path,
     ) -> Result<(), Error> {
-        git::check_out(repository, commit, keeps_git_directory, directory).await
+        git::check_out(repository.into(), commit, keeps_git_directory, directory).await
     }
 }

@@ -15,6 +15,7 @@ pub(crate) mod build;
 mod buildkit;
 pub(crate) mod checks;
 mod clock_watch;
+pub(crate) mod delivery;
 mod endpoints;
 mod force_new_cluster;
 pub(crate) mod image_events;

@@ -273,6 +273,7 @@ impl Node {
                     tokio::join!(
                         wsw_certificates::keep(manager.clone()),
                         wsw_alerts::keep(manager.clone()),
+                        Box::pin(super::delivery::keep(node.clone(), manager.clone())),
                         swarm_backups::keep(node, manager),
                     );
                     Ok(())

@@ -67,6 +67,8 @@ pub struct Process {
     pub shm_bytes: u64,
     pub ulimits: Vec<Ulimit>,
     pub limits: Resources,
+    /// Tasks get the CPUs first.
+    pub has_low_priority: bool,
 }
 
 /// Mount of a process, with its absolute target.

@@ -1,9 +1,9 @@
-//! Rights that the net shim and the gateway drop before they read anything from the network.
+//! Rights that the net shim, the gateway and the deployment of a source drop before they read untrusted input.
 //!
 //! ```text
 //! user        another one, without supplementary groups        each thread
 //! rights      no capabilities, no new privileges               each thread
-//! files       Landlock: none can be read                       each thread, if the kernel has it
+//! files       Landlock: none but a project's                    each thread, if the kernel has it
 //! ports       no TCP port can be bound                         each thread, if the kernel has it
 //! process     not dumpable, no core file                       the whole process
 //! ```
@@ -31,6 +31,8 @@ pub enum Needs<'a> {
     Connections,
     /// Create, write and remove files there.
     Directory(&'a Path),
+    /// Read these files, and connect to the Unix sockets in a directory. This one fails without Landlock.
+    Project { files: &'a Path, sockets: &'a Path },
 }
 
 /// Confines the calling thread, which is the last one, and the process.
@@ -55,9 +57,19 @@ pub fn process(user: Option<User>, needs: Needs<'_>) -> io::Result<()> {
 
 /// Confines the calling thread; returns false if the kernel has no Landlock.
 pub fn thread(user: Option<User>, needs: Needs<'_>) -> io::Result<bool> {
-    let directory = match needs {
-        Needs::Connections => None,
-        Needs::Directory(path) => Some(File::open(path)?),
+    let writes =
+        AccessFs::MakeReg | AccessFs::WriteFile | AccessFs::RemoveFile | AccessFs::Truncate;
+    let allowed = match needs {
+        Needs::Connections => Vec::new(),
+        Needs::Directory(path) => vec![PathBeneath::new(File::open(path)?, writes)],
+        Needs::Project { files, sockets } => vec![
+            PathBeneath::new(File::open(files)?, AccessFs::ReadFile | AccessFs::ReadDir),
+            // Earlier kernels do not restrict sockets, and a rule needs a right that they know.
+            PathBeneath::new(
+                File::open(sockets)?,
+                AccessFs::ResolveUnix | AccessFs::ReadDir,
+            ),
+        ],
     };
     if let Some(user) = user {
         let (uid, gid) = (Uid::from_raw(user.uid), Gid::from_raw(user.gid));
@@ -74,13 +86,18 @@ pub fn thread(user: Option<User>, needs: Needs<'_>) -> io::Result<bool> {
         inheritable: none,
     };
     rustix::thread::set_capabilities(None, capabilities)?;
-    restrict(directory).map_err(io::Error::other)
+    match restrict(allowed).map_err(io::Error::other)? {
+        false if matches!(needs, Needs::Project { .. }) => Err(io::Error::other(
+            "the kernel has no Landlock, which keeps a project from reading the files of this node; it needs Linux 5.13 with lsm=landlock",
+        )),
+        has_landlock => Ok(has_landlock),
+    }
 }
 
-fn restrict(directory: Option<File>) -> Result<bool, RulesetError> {
-    let denied = match directory {
-        Some(_) => AccessNet::BindTcp | AccessNet::ConnectTcp,
-        None => AccessNet::BindTcp.into(),
+fn restrict(allowed: Vec<PathBeneath<File>>) -> Result<bool, RulesetError> {
+    let denied = match allowed.is_empty() {
+        false => AccessNet::BindTcp | AccessNet::ConnectTcp,
+        true => AccessNet::BindTcp.into(),
     };
     let mut ruleset = Ruleset::default()
         .set_compatibility(CompatLevel::BestEffort)
@@ -88,9 +105,7 @@ fn restrict(directory: Option<File>) -> Result<bool, RulesetError> {
         .handle_access(denied)?
         .scope(Scope::from_all(NEWEST))?
         .create()?;
-    if let Some(directory) = directory {
-        let writes = AccessFs::MakeReg | AccessFs::WriteFile | AccessFs::RemoveFile;
-        let rule = PathBeneath::new(directory, writes | AccessFs::Truncate);
+    for rule in allowed {
         ruleset = ruleset.add_rule(rule)?;
     }
     Ok(ruleset.restrict_self()?.ruleset != RulesetStatus::NotEnforced)

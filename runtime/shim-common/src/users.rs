@@ -1,7 +1,7 @@
 //! Users that the shims and the compiler run as if the daemon is root.
 //!
 //! Owns: the choice, and the files that store it (`<data root>/wasm-user`, `compile-user`,
-//! `net-user`, `gateway-user`). A named account takes precedence. Otherwise an id without an account is chosen once
+//! `net-user`, `gateway-user`, `source-user`). A named account takes precedence. Otherwise an id without an account is chosen once
 //! and kept, so that files of earlier tasks still belong to the same user. Without root everything
 //! runs as the daemon's own user.
 
@@ -67,6 +67,8 @@ pub struct Users {
     /// User of the net shim.
     pub net: Option<User>,
     pub gateway: Option<User>,
+    /// User of `wsw deploy` for sources.
+    pub source: Option<User>,
 }
 
 impl Users {
@@ -91,6 +93,7 @@ impl Users {
             compiler: next("compile")?,
             net: next("net")?,
             gateway: next("gateway")?,
+            source: next("source")?,
         })
     }
 }

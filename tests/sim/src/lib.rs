@@ -40,6 +40,8 @@ mod seeds;
 mod sequences;
 mod settle;
 mod small_cluster;
+#[cfg(test)]
+mod stages;
 mod tasks;
 mod trace;
 mod transport;

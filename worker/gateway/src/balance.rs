@@ -1,7 +1,9 @@
 //! Services, their tasks, and the choice of a task for each request.
 //!
-//! Invariant: of two random tasks, the one with fewer requests in flight is chosen.
+//! Invariant: of two random tasks, the one with fewer requests in flight is chosen. A recent error counts
+//! as one, since a task that fails fast would otherwise look idle.
 
+use crate::outcomes::{Outcome, Outcomes, Start};
 use crate::pool::Pool;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
@@ -21,6 +23,8 @@ const MAX_WAITING: usize = 512;
 const LOCAL_LOAD: u32 = 16;
 /// Time for which a task that took no connection is chosen last.
 const AVOID_PERIOD: Duration = Duration::from_secs(2);
+/// Time for which an error counts as a request in flight.
+const ERROR_PERIOD: Duration = Duration::from_millis(250);
 /// Requests that pay for one that is sent again, and the number of those that can be saved up.
 const RETRY_COST: u32 = 10;
 const SAVED_RETRIES: u32 = 100;
@@ -35,6 +39,8 @@ pub struct Task {
     pub pool: Arc<Pool>,
     pub in_flight: AtomicU32,
     is_avoided: AtomicBool,
+    errors: AtomicU32,
+    start: Arc<Start>,
 }
 
 impl Task {
@@ -57,6 +63,8 @@ impl Task {
             pool: Arc::default(),
             in_flight: AtomicU32::new(0),
             is_avoided: AtomicBool::new(false),
+            errors: AtomicU32::new(0),
+            start: Arc::default(),
         })
     }
 
@@ -70,8 +78,18 @@ impl Task {
         }
     }
 
+    fn add_error(self: &Arc<Self>) {
+        self.errors.fetch_add(1, Relaxed);
+        let task = self.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(ERROR_PERIOD).await;
+            task.errors.fetch_sub(1, Relaxed);
+        });
+    }
+
     fn load(&self) -> (bool, u32) {
-        (self.is_avoided.load(Relaxed), self.in_flight.load(Relaxed))
+        let requests = self.in_flight.load(Relaxed) + self.errors.load(Relaxed);
+        (self.is_avoided.load(Relaxed), requests)
     }
 }
 
@@ -125,6 +143,7 @@ pub struct Service {
     pub backends: watch::Sender<Backends>,
     /// Places for requests that wait.
     pub waiting: Semaphore,
+    pub outcomes: Outcomes,
     created: Instant,
     accounts: Mutex<Accounts>,
 }
@@ -143,13 +162,17 @@ impl Service {
             id,
             backends: watch::Sender::default(),
             waiting: Semaphore::new(MAX_WAITING),
+            outcomes: Outcomes::default(),
             created: Instant::now(),
             accounts: Mutex::default(),
         })
     }
 
     pub fn set(&self, row: ServiceRow, all: Vec<Arc<Task>>) {
-        let local_wasm = all.iter().filter(|task| task.row.shim.is_some());
+        self.outcomes.judge(row.judged);
+        // A canary on another node has to get its share.
+        let local_wasm =
+            (all.iter()).filter(|task| task.row.shim.is_some() && row.judged.is_none());
         self.backends.send_replace(Backends {
             name: row.name.into(),
             state: row.state,
@@ -175,6 +198,15 @@ impl Service {
     pub fn served(&self) -> ServedCount {
         let now = self.clock(Instant::now());
         self.accounts.lock().activity.served(now)
+    }
+
+    /// Counts the end of an attempt at one of its tasks.
+    pub fn count(&self, task: &Arc<Task>, outcome: Outcome, description: impl FnOnce() -> String) {
+        if outcome.is_error() {
+            task.add_error();
+        }
+        let own = (task.row.template.unwrap_or_default(), &task.start);
+        self.outcomes.add(own, outcome, Instant::now, description);
     }
 
     /// Counts a request that is sent again, unless too many were.
@@ -207,6 +239,7 @@ mod tests {
                 node,
                 slot: slot.into(),
                 shim,
+                template: None,
             };
             Task::new(service.id, TaskId::from_bytes([slot; 16]), row)
         });
@@ -239,6 +272,16 @@ mod tests {
             [3]
         );
         assert!(chosen(&backends, None, &[first.id, second.id, third.id]).is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_task_that_fails_fast_is_not_preferred() {
+        let service = service(&[None; 2]);
+        let first = service.backends.borrow().all[0].clone();
+        service.count(&first, Outcome::NoResponse, String::new);
+        assert_eq!(chosen(&service.backends.borrow(), None, &[]), [2]);
+        tokio::time::sleep(2 * ERROR_PERIOD).await;
+        assert_eq!(chosen(&service.backends.borrow(), None, &[]), [1, 2]);
     }
 
     #[test]

@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
+use wsw_api::NodeId;
 use wsw_api::gateway::route::Target;
-use wsw_api::gateway::shim::{Channel, Wake};
+use wsw_api::gateway::shim::Channel;
 use wsw_api::shim::{HandoverOutcome, Loan};
-use wsw_api::{NodeId, ServiceId};
 use wsw_shim_common::handovers::Handovers;
 use wsw_shim_common::seqpacket::Seqpacket;
 
@@ -60,10 +60,10 @@ impl Channels {
         self.open.read().get(&channel).cloned()
     }
 
-    pub async fn wake(&self, service: ServiceId) {
+    pub async fn notify(&self, message: &(impl serde::Serialize + Sync)) {
         if let Some(daemon) = self.get(Channel::Daemon) {
-            // Fails while the daemon is away; a request that waits asks again.
-            let _ = daemon.notify(&Wake(service)).await;
+            // Fails while the daemon is away. A request that waits asks again, and a source has its interval.
+            let _ = daemon.notify(message).await;
         }
     }
 

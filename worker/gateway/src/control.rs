@@ -94,6 +94,7 @@ impl Control {
                 let served = |id| Some((id, table.service(id)?.served()));
                 Answer::Served(services.into_iter().filter_map(served).collect())
             }
+            Command::Requests => Answer::Requests(shared.table.read().requests()),
             Command::Counts => Answer::Counts(Counts {
                 connections: self.acceptor.connections(),
                 retries: shared.retries.load(Relaxed),

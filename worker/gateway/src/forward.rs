@@ -6,6 +6,7 @@
 
 use crate::balance::{Service, Task, WAKE_INTERVAL};
 use crate::body::{Payload, Refusal};
+use crate::outcomes::Outcome;
 use crate::pool::{Connection, InUse, Sender};
 use crate::shared::Shared;
 use http::uri::{Scheme, Uri};
@@ -15,7 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use wsw_api::TaskId;
+use wsw_api::gateway::requests::describe;
 use wsw_api::gateway::route::Target;
+use wsw_api::gateway::shim::Wake;
 use wsw_api::gateway::table::ServiceState;
 
 /// Longest wait for a task that takes the request: of a service that runs, and of one that sleeps.
@@ -96,11 +99,22 @@ impl Drop for Assignment {
 pub async fn send(
     shared: &Shared,
     (service, target): (&Service, &Target),
-    cookie: Option<u64>,
+    (host, cookie): (&str, Option<u64>),
     mut request: Request<Payload>,
 ) -> Result<(Response<Incoming>, Assignment), Refusal> {
     frame(&mut request, target.is_h2c);
     let mut is_repeatable = request.method().is_safe() && request.body().is_end_stream();
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    // A client that breaks off its upload ends the attempt in the same way as a task that closes.
+    let is_sent_whole =
+        matches!(request.body(), Payload::Text(_)) || request.body().is_end_stream();
+    let count = |task: &Arc<Task>, outcome: Outcome| {
+        if outcome == Outcome::NoResponse && !is_sent_whole {
+            return;
+        }
+        let description = || describe(method.as_str(), host, uri.path(), outcome.status());
+        service.count(task, outcome, description);
+    };
     let (mut tried, mut waiter) = (Vec::<TaskId>::new(), None);
     loop {
         let chosen = (service.backends.borrow().choose(cookie, &tried)).map(Assignment::new);
@@ -119,24 +133,34 @@ pub async fn send(
         };
         let Some(connection) = connection else {
             task.avoid();
+            count(task, Outcome::NoConnection);
             tried.push(task.id);
             continue;
         };
         let copy = is_repeatable.then(|| copy(&request));
         match (assignment.send(connection, request).await, copy) {
-            (Ok(response), _) => return Ok((response, assignment)),
+            (Ok(response), _) => {
+                count(&assignment.task, Outcome::Response(response.status()));
+                return Ok((response, assignment));
+            }
             (Err(Some(unsent)), _) => {
                 request = *unsent;
                 tried.extend(is_new.then_some(assignment.task.id));
             }
             (Err(None), Some(copy)) if service.may_retry() => {
                 shared.retries.fetch_add(1, Relaxed);
+                if is_new {
+                    count(&assignment.task, Outcome::NoResponse);
+                }
                 // The other idle connections are probably as stale.
                 assignment.task.pool.flush();
                 (request, is_repeatable) = (copy, false);
                 tried.push(assignment.task.id);
             }
-            (Err(None), _) => return Err(NO_RESPONSE),
+            (Err(None), _) => {
+                count(&assignment.task, Outcome::NoResponse);
+                return Err(NO_RESPONSE);
+            }
         }
     }
 }
@@ -202,7 +226,7 @@ impl Waiter {
         if state == ServiceState::Asleep {
             self.limit = WAKING_TIMEOUT;
             if service.should_wake() {
-                shared.channels.wake(service.id).await;
+                shared.channels.notify(&Wake(service.id)).await;
             }
         }
         let left = self.limit.saturating_sub(self.since.elapsed());

@@ -22,6 +22,7 @@ mod control;
 mod forward;
 mod headers;
 mod middleware;
+mod outcomes;
 mod peer;
 mod pool;
 mod proxy;

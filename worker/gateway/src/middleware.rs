@@ -212,7 +212,7 @@ async fn forward_auth(
     fields.insert("x-forwarded-uri", value(request.target().to_string()));
     let service = shared.table.read().service(auth.target.service).cloned();
     let receiver = (&*service.ok_or(forward::NO_TASK)?, &auth.target);
-    let (mut verdict, _assignment) = forward::send(shared, receiver, None, question).await?;
+    let (mut verdict, _assignment) = forward::send(shared, receiver, ("", None), question).await?;
     if !verdict.status().is_success() {
         headers::remove_hop_by_hop(verdict.headers_mut());
         return Err(Answer(Box::new(verdict.map(Payload::Stream))));

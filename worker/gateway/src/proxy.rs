@@ -13,7 +13,7 @@ use crate::request::{BAD_PATH, Checked};
 use crate::table::{Entry, Found, Table};
 use crate::visit::{Reply, Visit};
 use http::header::{self, HeaderValue};
-use http::{Request, Response, StatusCode, Version};
+use http::{Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
@@ -25,9 +25,17 @@ use tokio::io::AsyncWriteExt;
 use wsw_api::gateway::certificate::Challenge;
 use wsw_api::gateway::path::{self, Lenient};
 use wsw_api::gateway::route::{Facts, Middleware, Schemes};
+use wsw_api::gateway::settings::AccessLog;
+use wsw_api::gateway::shim::Webhook;
+use wsw_api::source::WEBHOOK;
 
 const NO_ROUTE: Refusal = Refusal(StatusCode::NOT_FOUND, "no route has this host and path");
 const DISABLED: Refusal = Refusal(StatusCode::SERVICE_UNAVAILABLE, "this route is disabled");
+const NO_SOURCE: Refusal = Refusal(StatusCode::NOT_FOUND, "no source has this webhook");
+const ONLY_POST: Refusal = Refusal(
+    StatusCode::METHOD_NOT_ALLOWED,
+    "a webhook is called with POST",
+);
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
 /// What the table says about a request.
@@ -52,7 +60,12 @@ pub async fn handle(
     let upgrade: Option<OnUpgrade> = head.extensions.remove();
     let mut response = match plan(&peer, head, &mut visit) {
         Ok((request, plan)) => serve(&peer, (request, body), plan, &mut visit).await,
-        Err(Answer(response)) => *response,
+        Err(Answer(response)) => {
+            if let Some(source) = visit.webhook.take() {
+                Box::pin(peer.shared.channels.notify(&Webhook { source })).await;
+            }
+            *response
+        }
     };
     *response.version_mut() = Version::HTTP_11;
     visit.status = Some(response.status());
@@ -80,6 +93,24 @@ fn plan(
         && own == token
     {
         return Err(Answer(Box::new(body::text(StatusCode::OK, answer.clone()))));
+    }
+    if let Some(token) = request.head.uri.path().strip_prefix(WEBHOOK) {
+        let source = token
+            .parse()
+            .ok()
+            .filter(|it| table.settings.webhooks.contains(it));
+        let source = source.ok_or(NO_SOURCE)?;
+        // The log would have the token.
+        visit.log = AccessLog::Off;
+        visit.webhook = Some(source).filter(|_| request.head.method == Method::POST);
+        let status = visit
+            .webhook
+            .map(|_| StatusCode::ACCEPTED)
+            .ok_or(ONLY_POST)?;
+        return Err(Answer(Box::new(body::text(
+            status,
+            "the swarm asks the repository\n".into(),
+        ))));
     }
     let Found { host, entries } = find(&table, &request)?;
     let (entry, cookie) = share(&table, entries, &request).ok_or(NO_ROUTE)?;
@@ -225,7 +256,13 @@ async fn exchange(
     let wants_upgrade = upgrade.is_some();
     switch_to(request.headers_mut(), upgrade);
     visit.load(&plan.service);
-    let sent = forward::send(&peer.shared, (&plan.service, &target), plan.cookie, request);
+    let host = plan.entry.route.name.split('/').next().unwrap_or_default();
+    let sent = forward::send(
+        &peer.shared,
+        (&plan.service, &target),
+        (host, plan.cookie),
+        request,
+    );
     let (mut response, assignment) = sent.await?;
     let switches = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if switches && !wants_upgrade {

@@ -11,11 +11,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use wsw_api::gateway::certificate::Challenge;
 use wsw_api::gateway::host;
+use wsw_api::gateway::requests::Requests;
 use wsw_api::gateway::route::{Facts, Route, Rule, Schemes};
 use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::shim::RouteCounts;
 use wsw_api::gateway::table::{Changes, Key, Row, ServiceRow};
 use wsw_api::payload::PayloadData;
+use wsw_api::session::MAX_LOADS;
 use wsw_api::{ServiceId, TaskId};
 use wsw_x509::Served;
 
@@ -254,6 +256,26 @@ impl Table {
 
     pub fn challenge(&self, host: &str) -> Option<&Challenge> {
         self.challenges.get(host)
+    }
+
+    /// Reports about the updates that are judged, of the services that have had requests.
+    pub fn requests(&self) -> Vec<(ServiceId, Requests)> {
+        let judged = (self.services.iter())
+            .filter(|(_, it)| it.row.as_ref().is_some_and(|row| row.judged.is_some()));
+        let now = std::time::Instant::now();
+        let reports =
+            judged.filter_map(|(id, known)| Some((*id, known.service.outcomes.report(now)?)));
+        let has_news = |report: &Requests| {
+            *report
+                != Requests {
+                    judged: report.judged,
+                    ..Requests::default()
+                }
+        };
+        reports
+            .filter(|(_, report)| has_news(report))
+            .take(MAX_LOADS)
+            .collect()
     }
 
     /// Counters of the routes that have had requests.

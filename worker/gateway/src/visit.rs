@@ -48,6 +48,8 @@ pub struct Visit {
     trace: Option<u128>,
     pub log: AccessLog,
     pub assignment: Option<Assignment>,
+    /// The source whose webhook it calls.
+    pub webhook: Option<wsw_api::id::SourceId>,
     pub status: Option<StatusCode>,
     /// Of the response's body.
     pub bytes: u64,
@@ -66,6 +68,7 @@ impl Visit {
             trace: None,
             log: AccessLog::Off,
             assignment: None,
+            webhook: None,
             status: None,
             bytes: 0,
             peer,

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout, timeout_at};
-use wsw_api::ServiceId;
+use wsw_api::id::{ServiceId, SourceId};
 
 /// Connections held on the node: half of those that may be handed off at a time, so that other
 /// services stay reachable. Each is a descriptor and a few hundred bytes.
@@ -47,6 +47,8 @@ struct State {
     connections: usize,
     /// Services that the leader is to be asked for.
     requests: BTreeSet<ServiceId>,
+    /// Sources that it is to wake in the same way.
+    webhooks: BTreeSet<SourceId>,
 }
 
 /// See the module's documentation.
@@ -148,6 +150,24 @@ impl Waking {
         }
         drop(state);
         self.requested.notify_one();
+    }
+
+    /// Passes on the call of a source's webhook.
+    pub fn call_webhook(&self, source: SourceId) {
+        let mut state = self.lock();
+        if state.webhooks.len() < MAX_HELD {
+            state.webhooks.insert(source);
+        }
+        drop(state);
+        self.requested.notify_one();
+    }
+
+    pub fn has_webhooks(&self) -> bool {
+        !self.lock().webhooks.is_empty()
+    }
+
+    pub fn take_webhook(&self) -> Option<SourceId> {
+        self.lock().webhooks.pop_first()
     }
 
     /// Reports whether there is a request for the leader.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use tokio::sync::Notify;
 use wsw_api::ServiceId;
 use wsw_api::automation::Load;
+use wsw_api::gateway::requests::Requests;
 use wsw_api::session::MAX_LOADS;
 use wsw_api::time::Nanos;
 
@@ -14,6 +15,8 @@ use wsw_api::time::Nanos;
 #[derive(Debug, Default)]
 pub struct LoadReports {
     next: Mutex<BTreeMap<ServiceId, Load>>,
+    /// Totals of the gateway, so a newer report only replaces them.
+    requests: Mutex<Vec<(ServiceId, Requests)>>,
     /// Notified when there is a report.
     pub ready: Notify,
 }
@@ -38,6 +41,22 @@ impl LoadReports {
         }
         drop(next);
         self.ready.notify_one();
+    }
+
+    pub fn set_requests(&self, reports: Vec<(ServiceId, Requests)>) {
+        let is_news = !reports.is_empty();
+        *self.requests.lock() = reports;
+        if is_news {
+            self.ready.notify_one();
+        }
+    }
+
+    pub fn has_requests(&self) -> bool {
+        !self.requests.lock().is_empty()
+    }
+
+    pub fn take_requests(&self) -> Vec<(ServiceId, Requests)> {
+        std::mem::take(&mut self.requests.lock())
     }
 
     /// Reports whether there is something to send.

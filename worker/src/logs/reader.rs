@@ -86,7 +86,10 @@ impl Reader {
                 .board
                 .get(id)
                 .is_none_or(|row| !row.status.state.is_live()),
-            LogSelector::Service(_) | LogSelector::Access(_) | LogSelector::Audit => false,
+            LogSelector::Service(_)
+            | LogSelector::Access(_)
+            | LogSelector::Audit
+            | LogSelector::Source(_) => false,
         }
     }
 
@@ -122,7 +125,7 @@ impl Reader {
                 })
                 .into_iter()
                 .collect(),
-            LogSelector::Access(id) => vec![without_task(id)],
+            LogSelector::Access(id) | LogSelector::Source(id) => vec![without_task(id)],
             LogSelector::Audit => AUDIT_LOGS.map(without_task).into(),
             LogSelector::Service(service) => board
                 .of_service(service)

@@ -114,6 +114,14 @@ pub fn load(options: Options<'_>) -> Result<Project, String> {
     })
 }
 
+/// Reads variables in the form of `.env`.
+pub fn variables_of(content: &[u8]) -> Result<BTreeMap<String, String>, String> {
+    let text = crate::text_file::decode(content.to_vec()).map_err(|why| why.to_string())?;
+    // The checkout does not last, so `${PWD}/data` has to mean `./data`.
+    let mut all = BTreeMap::from([("PWD".to_owned(), ".".to_owned())]);
+    dotenv::parse(&text.replace("\r\n", "\n"), &Variables::default(), &mut all).map(|()| all)
+}
+
 fn find_files(options: &Options<'_>, variables: &Variables) -> Result<Vec<PathBuf>, String> {
     let here = &options.directory;
     let separator = variables.get("COMPOSE_PATH_SEPARATOR").unwrap_or(":");

@@ -26,7 +26,12 @@ impl Rollout {
     ) -> Result<(), Error> {
         let (state, message) = (status.state(), status.message());
         match state {
-            "updating" => self.is_rollback = false,
+            "updating" => {
+                self.is_rollback = false;
+                if let Some((_, stage)) = message.split_once("; stage ") {
+                    display.show(Line::action("stage", stage.to_owned()))?;
+                }
+            }
             "paused" => return Err(Error::Plain(format!("service update paused: {message}"))),
             "rollback_paused" => {
                 return Err(Error::Plain(format!("service rollback paused: {message}")));

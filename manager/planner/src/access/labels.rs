@@ -94,6 +94,13 @@ impl Asks<'_> {
             | Id::CRON_ZONE
             | Id::CRON_OVERLAP
             | Id::REBALANCE
+            | Id::UPDATE_STAGES
+            | Id::UPDATE_HOLD
+            | Id::UPDATE_MAX_ERRORS
+            | Id::FOLLOW
+            | Id::FOLLOW_ZONE
+            | Id::FOLLOW_AGE
+            | Id::FOLLOW_MODE
             | Id::PUBLISH
             | Id::VIP
             | Id::PLACEMENT

@@ -15,6 +15,7 @@ use wsw_api::id::{PayloadId, ServiceId};
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadKind, PayloadSpec, VERSION_OF};
 use wsw_api::release::{Part, Release};
+use wsw_api::source::{Request, SourceWrite};
 use wsw_api::spec::Annotations;
 use wsw_api::volume::{Repository, credentials};
 
@@ -32,6 +33,8 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         | Write::StageRelease { .. }
         | Write::BeginRelease { .. }
         | Write::CancelRelease { .. }
+        | Write::PromoteService { .. }
+        | Write::Source { .. }
         | Write::RenewCertificate { .. } => needs(Role::Operate)?,
         _ => needs(Role::Deploy)?,
     }
@@ -46,7 +49,23 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
                 false => user.require(Role::Deploy, "a change of a service's settings"),
             }
         }
-        Write::RemoveService { id } => check.service(id).map(drop),
+        Write::RemoveService { id } | Write::PromoteService { id } | Write::RefreshImage { id } => {
+            check.service(id).map(drop)
+        }
+        Write::Source { stack, write } => {
+            user.require_stack(stack)?;
+            match **write {
+                SourceWrite::SetPaused(_) | SourceWrite::Sync(Request::Again) => Ok(()),
+                SourceWrite::Sync(Request::Forced) => needs(Role::Deploy),
+                // The leader connects to the address, and reads the secrets.
+                SourceWrite::Add(_)
+                | SourceWrite::Update(_)
+                | SourceWrite::Remove
+                | SourceWrite::Asked { .. }
+                | SourceWrite::Begin { .. }
+                | SourceWrite::End { .. } => needs(Role::Admin),
+            }
+        }
         Write::WithRegistryAuth { write, .. } => authorize(view, user, write),
         Write::CreateNetwork { spec } => check.new_object(Kind::Network, &spec.annotations),
         Write::RemoveNetwork { id } => check.own(
@@ -111,6 +130,7 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         | Write::RemoveUser { .. }
         | Write::ChangeGrants { .. }
         | Write::RemoveGrants { .. }
+        | Write::SetFollowed { .. }
         | Write::SetAccess(_) => needs(Role::Admin),
     }
 }

@@ -211,7 +211,12 @@ fn alert(
     let affected = || affected.into_iter().flatten();
     let services = affected().chain(&problem.services);
     let stacks = services.filter_map(|id| view.service(id)?.spec.annotations.labels.get(STACK));
-    let own = (problem.subject.object == Object::Release).then_some(&problem.name);
+    let own = match problem.subject.object {
+        Object::Release | Object::Source => Some(&problem.name),
+        Object::Image => (view.service_by_name(&problem.name))
+            .and_then(|it| it.spec.annotations.labels.get(STACK)),
+        _ => None,
+    };
     let stacks: BTreeSet<&String> = stacks.chain(own).collect();
     let names = affected().filter_map(|id| Some(view.service(id)?.name()));
     let names: BTreeSet<&str> = names.collect();

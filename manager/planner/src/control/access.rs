@@ -189,6 +189,11 @@ pub(super) fn remove_grants(view: &Store, stack: &str) -> Result<Decision> {
             user.name
         )));
     }
+    if view.source(stack).is_some() {
+        return Err(Error::conflict(format!(
+            "stack {stack} has a source, which would then have no limits; remove it first"
+        )));
+    }
     decide(view, vec![Change::SetGrants(stack.to_owned(), None)])
 }
 

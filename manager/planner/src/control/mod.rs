@@ -9,6 +9,7 @@ mod alerts;
 mod automation;
 mod cluster;
 mod container;
+mod delivery;
 mod gateway;
 mod keyvalue;
 mod mounts;
@@ -22,6 +23,7 @@ pub(crate) mod release;
 mod scale;
 mod service;
 pub(crate) mod service_volumes;
+mod sources;
 mod swarm_backups;
 mod validate;
 mod volume;
@@ -36,7 +38,9 @@ use wsw_api::error::Result;
 use wsw_api::time::Time;
 
 pub use cluster::check as check_cluster;
+pub(crate) use delivery::check_tag;
 pub use node::check_demotion;
+pub use sources::secret_of_source;
 
 /// Guards and changes for the log, and the answer for the caller once they are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,5 +168,11 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::RemoveGrants { stack } => access::remove_grants(view, stack),
         Write::TakeNames { stack, names } => access::take_names(view, stack, names),
         Write::SetAccess(new) => access::set_access(view, new),
+        Write::PromoteService { id } => delivery::promote(view, id, now),
+        Write::Source { stack, write } => sources::handle(view, stack, write, now, mint),
+        Write::RefreshImage { id } => delivery::refresh(view, id),
+        Write::SetFollowed { rows, write } => {
+            delivery::set_followed(view, rows, write.as_deref(), now, mint)
+        }
     }
 }

@@ -41,7 +41,11 @@ pub(super) fn write_with_auth(
         .registry_auth(&service)
         .map(|old| (**old).clone())
         .unwrap_or_default();
-    let new = old.next(auth, from);
+    let mut new = old.next(auth, from);
+    // A version in its stages does not become the previous one.
+    if from == AuthFrom::Spec && view.service(&service).is_some_and(|it| it.is_staged()) {
+        new.previous.clone_from(&old.previous);
+    }
     if new != old {
         decision.changes.push(Change::RegistryAuth {
             service,

@@ -2,7 +2,7 @@
 //!
 //! Owns: the checks of these writes, and the previous spec.
 
-use super::{Decision, gateway, keyvalue, options, scale, service_volumes, validate};
+use super::{Decision, delivery, gateway, keyvalue, options, scale, service_volumes, validate};
 use crate::plan::standing::has_failed;
 use crate::plan::write_job;
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
@@ -34,6 +34,7 @@ pub(super) fn create(
     warnings.extend(keyvalue::check_service(view, spec)?);
     warnings.extend(gateway::check_service(view, None, spec)?);
     warnings.extend(options::check(view, None, spec)?);
+    warnings.extend(delivery::check(view, None, spec)?);
     check_host_network(view, spec)?;
     check_propagation(view, spec)?;
     ports::check(view, &spec.endpoint, None)?;
@@ -139,8 +140,9 @@ pub(super) fn update(
     }
     let old = find(view, id)?;
     let mut service = (**old).clone();
-    // Unlike in Swarm, a version that has failed never becomes the target of a rollback.
-    let target = Some(old.spec.clone()).filter(|_| !has_failed(view, old));
+    // Unlike in Swarm, a version that has failed never becomes the target of a rollback. Neither does one
+    // that is still in its stages.
+    let target = Some(old.spec.clone()).filter(|_| !has_failed(view, old) && !old.is_staged());
     let mut warnings;
     if rollback == Rollback::No {
         access::check_service(view, Some(&old.spec), spec)?;
@@ -151,6 +153,7 @@ pub(super) fn update(
         warnings.extend(keyvalue::check_service(view, spec)?);
         warnings.extend(gateway::check_service(view, Some(old), spec)?);
         warnings.extend(options::check(view, Some(old), spec)?);
+        warnings.extend(delivery::check(view, Some(old), spec)?);
         if discriminant(&old.spec.mode) != discriminant(&spec.mode) {
             return Err(refuse(
                 Code::Unimplemented,
@@ -165,6 +168,11 @@ pub(super) fn update(
         }
         if !scale::is_by_hand_again(view, old, &stored(view, spec)) {
             service.previous_spec = target.or(service.previous_spec);
+        }
+        let is_scaled = old.is_staged() && old.spec.task == spec.task && old.spec.mode != spec.mode;
+        if let Some(previous) = service.previous_spec.as_mut().filter(|_| is_scaled) {
+            // The number is no part of the version in its stages, and outlasts its rollback.
+            Arc::make_mut(previous).mode = spec.mode;
         }
         service.spec = stored(view, spec);
         service.update_status = None;
@@ -233,7 +241,7 @@ pub(super) fn remove(view: &Store, id: &ServiceId) -> Result<Decision> {
     })
 }
 
-fn find<'a>(view: &'a Store, id: &ServiceId) -> Result<&'a Arc<Service>> {
+pub(super) fn find<'a>(view: &'a Store, id: &ServiceId) -> Result<&'a Arc<Service>> {
     view.service(id)
         .filter(|service| !service.pending_delete)
         .ok_or_else(|| Error::not_found(format!("service {id} not found")))

@@ -10,6 +10,7 @@ use crate::store::{ChangeSet, Store, has_gateway};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::gateway::route::Tls;
+use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::table::{Changes, Key, Row, ServiceRow, ServiceState, TaskRow};
 use wsw_api::id::{NodeId, ServiceId, TaskId};
 use wsw_api::payload::PayloadKind;
@@ -96,7 +97,10 @@ impl GatewayTable {
         for host in hosts.into_keys().chain(self.hosts.clone().into_keys()) {
             self.host(view, &host);
         }
-        let serving = Row::Settings(routing.settings.serving);
+        let serving = Row::Settings(Serving {
+            webhooks: view.sources().map(|source| source.id).collect(),
+            ..routing.settings.serving
+        });
         self.rows
             .put(Key::Settings, (!self.targets.is_empty()).then_some(serving));
         if self.targets.is_empty() {
@@ -123,7 +127,12 @@ impl GatewayTable {
                 ServiceState::Stopped
             };
             let name = service.name().to_owned();
-            Row::Service(ServiceRow { name, state })
+            let judged = crate::plan::judged(view, service);
+            Row::Service(ServiceRow {
+                name,
+                state,
+                judged,
+            })
         });
         self.rows.put(Key::Service(id), row);
         let known = self.rows.keys_from(Key::Task(id, TaskId::default()));
@@ -209,6 +218,7 @@ fn task_row(view: &Store, task: &Task) -> Option<(Key, TaskRow)> {
         node: task.node.filter(|node| is_serving && !view.is_down(node))?,
         slot: task.slot,
         shim: None,
+        template: Some(task.template),
     };
     Some((Key::Task(task.service, task.id), row))
 }

@@ -48,7 +48,8 @@ use wsw_api::automation::Load;
 use wsw_api::entry::Change;
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::{Feature, announced};
-use wsw_api::id::{NodeId, ServiceId, SessionId};
+use wsw_api::gateway::requests::Requests;
+use wsw_api::id::{NodeId, ServiceId, SessionId, SourceId};
 use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
@@ -96,6 +97,9 @@ pub struct Effects {
     pub loads: Vec<(ServiceId, Load)>,
     /// Service for which requests wait, for [`crate::autoscale::Autoscale::wake`].
     pub wake: Option<ServiceId>,
+    /// Reports of its gateway, for [`crate::Agenda::report`].
+    pub requests: Vec<(ServiceId, Requests)>,
+    pub webhook: Option<SourceId>,
 }
 
 /// All sessions of a leader.
@@ -334,6 +338,9 @@ impl Sessions {
                 }
                 received.loads = rows;
             }
+            // Reports about other than the updates in progress are ignored, so they need no limit.
+            WorkerFrame::Requests(rows) => received.requests = rows,
+            WorkerFrame::Webhook(source) => received.webhook = Some(source),
             WorkerFrame::Wake(service) => {
                 self.tables.await_service(service, node);
                 received.wake = Some(service);
@@ -394,7 +401,7 @@ impl Sessions {
             }
             Goodbye::ShuttingDown => {
                 self.deadlines.clear(&node);
-                (NodeState::Down, "node is shutting down")
+                (NodeState::Down, Store::SHUTTING_DOWN)
             }
             Goodbye::Restarting => {
                 self.deadlines.set(

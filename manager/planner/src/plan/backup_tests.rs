@@ -13,7 +13,7 @@ use wsw_api::volume::{BackupProgress, Backups, CopyState, Repository};
 
 const HOUR: Nanos = 3_600 * SECOND;
 
-fn label(spec: &mut ServiceSpec) {
+pub(super) fn label(spec: &mut ServiceSpec) {
     let labels = [
         (BACKUP, "0 3 * * *"),
         (BACKUP_TO, "/backups/"),
@@ -38,17 +38,17 @@ fn pass(world: &mut World, time: Nanos) {
     world.settle();
 }
 
-fn backups(world: &World) -> Backups {
+pub(super) fn backups(world: &World) -> Backups {
     (*world.store.volume_claim("data").unwrap().backups).clone()
 }
 
-fn end(world: &mut World, progress: BackupProgress) {
+pub(super) fn end(world: &mut World, progress: BackupProgress) {
     let id = backups(world).running.unwrap().id;
     report(world, "data", CopyState::Backup(id, progress));
     world.settle();
 }
 
-fn done() -> BackupProgress {
+pub(super) fn done() -> BackupProgress {
     BackupProgress::Done {
         snapshot: "0123abcd".into(),
         warning: None,

@@ -36,7 +36,11 @@ pub struct Piece {
 /// Converts the decisions into pieces.
 pub(super) fn pieces(works: Vec<Work<'_>>, mint: &mut Mint<'_>) -> Vec<Piece> {
     let mut cutter = Cutter::default();
-    for mut work in works {
+    let parts = works.into_iter().flat_map(|mut work| {
+        let kept = work.kept.take();
+        [work].into_iter().chain(kept.map(|kept| *kept))
+    });
+    for mut work in parts {
         cutter.tail(Vec::new(), work.vips.take().into_iter().collect());
         work.ops.sort_by_key(|(group, _)| *group);
         for group in work.ops.chunk_by(|a, b| a.0 == b.0) {

@@ -39,9 +39,10 @@ pub(super) fn reconcile(work: &mut Work<'_>) {
         .collect();
     let mut rollout = if cron::is_scheduled(work) {
         // An update applies from the next run on.
-        Rollout::of_job()
+        Rollout::without_budget()
     } else {
-        Rollout::begin(work, &occupied(&nodes))
+        let free = nodes.iter().filter(|home| home.kind == Kind::Empty);
+        Rollout::begin_in_stage(work, &occupied(&nodes), free.map(Home::slot_tasks))
     };
     rollout.backlog.homes = nodes.iter().map(|home| home.node).collect();
     step_all(work, &nodes, &mut rollout);
@@ -120,8 +121,7 @@ fn occupied<'t, 'a>(homes: &'t [Home<'a>]) -> Vec<SlotTasks<'t, 'a>> {
 
 fn step_all<'a>(work: &mut Work<'a>, homes: &[Home<'a>], rollout: &mut Rollout) {
     for home in homes {
-        work.group = home.group;
-        step(work, home, rollout);
+        rollout.visit(work, home.group, |work, rollout| step(work, home, rollout));
     }
 }
 

@@ -63,7 +63,7 @@ pub(super) fn reconcile(work: &mut Work<'_>, max_concurrent: u64, total: u64) {
     let view = work.view;
     let tasks: Vec<&Arc<Task>> = view.tasks_of_service(&work.service.id).collect();
     let total = u32::try_from(total).unwrap_or(u32::MAX);
-    let mut rollout = Rollout::of_job();
+    let mut rollout = Rollout::without_budget();
     let (mut taken, mut up) = (BTreeSet::new(), 0);
     let mut free = BTreeMap::new();
     for group in tasks.chunk_by(|a, b| a.slot == b.slot) {

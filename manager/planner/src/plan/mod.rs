@@ -61,6 +61,8 @@ mod diagnosis_tests;
 #[cfg(test)]
 mod fit_tests;
 #[cfg(test)]
+mod follow_tests;
+#[cfg(test)]
 mod generic_tests;
 #[cfg(test)]
 mod history_tests;
@@ -77,7 +79,11 @@ mod placement_tests;
 #[cfg(test)]
 mod rebalance_tests;
 #[cfg(test)]
+mod request_tests;
+#[cfg(test)]
 mod restart_tests;
+#[cfg(test)]
+mod stage_tests;
 #[cfg(test)]
 mod stray_tests;
 #[cfg(test)]
@@ -101,14 +107,18 @@ pub(crate) use filter::suitable_nodes;
 pub(crate) use job::skip as skip_job;
 pub use stale::is_current;
 pub(crate) use stale::replaces_tasks;
+pub use update::Reports;
+pub(crate) use update::{STALLED, judged};
 
 use crate::{Mint, Store};
 use addresses::Addresses;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use work::Work;
 use wsw_api::entry::{Change, Guard};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, ServiceId};
+use wsw_api::object::Service;
 use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::ServiceMode;
 use wsw_api::time::Time;
@@ -134,6 +144,8 @@ pub struct Dirty {
     pub all: bool,
     /// What the last plan has left of each update in progress. No mark.
     pub backlogs: BTreeMap<ServiceId, Backlog>,
+    /// What the gateways have counted for these updates. No mark either.
+    pub reports: Reports,
 }
 
 impl Dirty {
@@ -215,9 +227,12 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
             ..Plan::default()
         };
     }
+    let earlier: BTreeMap<ServiceId, _> = (scope.keys())
+        .filter_map(|id| Some((*id, update::earlier(view, view.service(id)?, now)?)))
+        .collect();
     let mut works: Vec<Work<'_>> = scope
         .into_iter()
-        .filter_map(|(id, slots)| orchestrate(view, &id, slots, dirty, now))
+        .filter_map(|(id, slots)| orchestrate(view, (&id, earlier.get(&id)), slots, dirty, now))
         .collect();
     let mut addresses = Addresses::new(view);
     works
@@ -301,14 +316,21 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
 /// changes in many small steps.
 fn orchestrate<'a>(
     view: &'a Store,
-    id: &ServiceId,
+    (id, earlier): (&ServiceId, Option<&'a Arc<Service>>),
     slots: Option<&BTreeSet<u32>>,
-    dirty: &Dirty,
+    dirty: &'a Dirty,
     now: Time,
 ) -> Option<Work<'a>> {
     let service = view.service(id)?;
-    if let Some(slots) = slots.filter(|_| !service.spec.task.container.is_one_off()) {
+    let new_work = || {
         let mut work = Work::new(view, service, now);
+        (work.earlier, work.reports) = (earlier, Some(&dirty.reports));
+        work
+    };
+    // Which slots are within a stage depends on all of them.
+    let is_divisible = earlier.is_none() && !service.spec.task.container.is_one_off();
+    if let Some(slots) = slots.filter(|_| is_divisible) {
+        let mut work = new_work();
         work.partial = true;
         let backlog = dirty.backlogs.get(id);
         let is_enough = match service.spec.mode {
@@ -327,7 +349,7 @@ fn orchestrate<'a>(
             return Some(work);
         }
     }
-    let mut work = Work::new(view, service, now);
+    let mut work = new_work();
     match service.spec.mode {
         _ if service.pending_delete => removal::reconcile(&mut work),
         _ if one_off::expire(&mut work) => return Some(work),

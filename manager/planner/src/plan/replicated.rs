@@ -58,20 +58,27 @@ pub(super) fn reconcile(work: &mut Work<'_>, replicas: u64) {
         .iter()
         .filter(|slot| slot.kind != Kind::Empty && !surplus.contains(&slot.number));
     let occupied: Vec<SlotTasks<'_, '_>> = kept.map(Slot::slot_tasks).collect();
-    let mut rollout = Rollout::begin(work, &occupied);
+    let free = missing.iter().map(|number| SlotTasks {
+        group: *number,
+        tasks: &[],
+        home: None,
+    });
+    let mut rollout = Rollout::begin_in_stage(work, &occupied, free);
     for slot in &slots {
-        work.group = slot.number;
-        if missing.remove(&slot.number) {
-            slot::refill(work, slot.tasks, slot.number, None);
-        } else if surplus.contains(&slot.number) {
-            slot::drop_all(work, slot.tasks);
-        } else {
-            step(work, slot, &mut rollout);
-        }
+        rollout.visit(work, slot.number, |work, rollout| {
+            if missing.remove(&slot.number) {
+                slot::refill(work, slot.tasks, slot.number, None);
+            } else if surplus.contains(&slot.number) {
+                slot::drop_all(work, slot.tasks);
+            } else {
+                step(work, slot, rollout);
+            }
+        });
     }
     for number in missing {
-        work.group = number;
-        slot::refill(work, &[], number, None);
+        rollout.visit(work, number, |work, _| {
+            slot::refill(work, &[], number, None)
+        });
     }
     rollout.conclude(work);
     rebalance::prepare(work, &occupied);

@@ -34,14 +34,19 @@ pub(super) fn place<'a>(view: &'a Store, works: &mut [Work<'a>], addresses: &mut
         if hold_back(work) {
             waiting.insert(work.service.id);
         }
+        if let Some(kept) = &mut work.kept {
+            for (node, tasks) in &kept.retired {
+                *work.retired.entry(*node).or_default() += tasks;
+            }
+            kept.retired.clone_from(&work.retired);
+        }
     }
     let has_tasks = |work: &Work<'_>| {
         work.hold.is_none() && !(work.creates.is_empty() && work.waiting.is_empty())
     };
-    if !works
-        .iter()
-        .any(|work| has_tasks(work) || work.moves.free > 0)
-    {
+    if !works.iter().any(|work| {
+        has_tasks(work) || work.kept.as_deref().is_some_and(has_tasks) || work.moves.free > 0
+    }) {
         return;
     }
     let mut table = Table::new(view);
@@ -52,11 +57,26 @@ pub(super) fn place<'a>(view: &'a Store, works: &mut [Work<'a>], addresses: &mut
         }
     }
     let mut claims = Claims::new(view);
-    for work in works.iter_mut().filter(|work| has_tasks(work)) {
-        if place_service(view, work, &mut table, addresses, &mut claims) {
-            waiting.insert(work.service.id);
+    for work in works.iter_mut() {
+        // The tasks of both versions spread as one service.
+        let (mut kept, mut copies) = (work.kept.take(), None);
+        let parts = [&mut *work].into_iter().chain(kept.as_deref_mut());
+        for part in parts.filter(|part| has_tasks(part)) {
+            let Some(template) = part.template else {
+                continue;
+            };
+            if !template.spec.resources.generic.is_empty() {
+                table.count_generic(view);
+            }
+            let mut batch = Batch::new(view, part, template, &table);
+            batch.copies = copies.take().unwrap_or(batch.copies);
+            if place_service(part, &mut batch, &mut table, addresses, &mut claims) {
+                waiting.insert(part.service.id);
+            }
+            claims.reserve(part);
+            copies = Some(batch.copies);
         }
-        claims.reserve(work);
+        work.kept = kept;
     }
     // Tasks without a node come first.
     for work in works.iter_mut().filter(|work| work.moves.free > 0) {
@@ -90,19 +110,12 @@ fn hold_back(work: &mut Work<'_>) -> bool {
 
 /// Places the tasks of one service. True if some stay pending.
 fn place_service<'a>(
-    view: &'a Store,
     work: &mut Work<'a>,
+    batch: &mut Batch<'a>,
     table: &mut Table<'a>,
     addresses: &mut Addresses<'a>,
     claims: &mut Claims<'a>,
 ) -> bool {
-    let Some(template) = work.template else {
-        return false;
-    };
-    if !template.spec.resources.generic.is_empty() {
-        table.count_generic(view);
-    }
-    let mut batch = Batch::new(view, work, template, table);
     let unfit = batch.place_bound(work, table, addresses, claims);
     let waiting = std::mem::take(&mut work.waiting);
     if waiting.is_empty() && !work.creates.iter().any(Create::needs_node) {
@@ -120,7 +133,7 @@ fn place_service<'a>(
     if tasks == 0 {
         return unfit;
     }
-    let shortage = addresses.shortage(&template.spec.networks);
+    let shortage = addresses.shortage(&batch.template.spec.networks);
     let text = shortage.unwrap_or_else(|| {
         let text = filter::explain(&batch.failures(table), batch.cause(table));
         text.into()

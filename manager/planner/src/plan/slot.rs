@@ -46,9 +46,16 @@ pub(super) fn kind(work: &mut Work<'_>, tasks: &[&Arc<Task>]) -> Kind {
         .iter()
         .filter(|task| task.desired != DesiredState::Remove)
         .max_by_key(|task| (task.meta.created_at, task.id));
-    match newest {
-        Some(task) if !restart::should_restart(work, tasks, task, Cause::of(task)) => Kind::Settled,
-        _ => Kind::Empty,
+    let Some(task) = newest else {
+        return Kind::Empty;
+    };
+    // A slot that the stages have not reached has the restart policy of its own version.
+    let is_kept = work.earlier.is_some() && work.is_stale(task);
+    let restarts = |work: &Work<'_>| restart::should_restart(work, tasks, task, Cause::of(task));
+    let kept = is_kept.then(|| work.kept().map(|kept| restarts(kept)));
+    match kept.flatten().unwrap_or_else(|| restarts(work)) {
+        true => Kind::Empty,
+        false => Kind::Settled,
     }
 }
 

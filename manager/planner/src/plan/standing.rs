@@ -4,10 +4,12 @@
 //! has no update, so its failures are counted here.
 
 use super::restart::Cause;
+use super::update::early_stage;
 use super::{after, cron, is_current, job};
 use crate::Store;
 use std::collections::BTreeSet;
 use wsw_api::feature::Feature;
+use wsw_api::gateway::requests::failure_in;
 use wsw_api::id::TaskId;
 use wsw_api::object::{Service, UpdateState};
 use wsw_api::service_labels::is_stopped;
@@ -22,7 +24,8 @@ const RESTARTS: u64 = 2;
 pub(crate) enum Standing {
     Waits {
         why: String,
-        /// Time of the last progress; none while a task is at work on its start, or a job runs.
+        /// Time of the last progress; none while a task is at work on its start, a job runs, or a stage is
+        /// held.
         since: Option<Time>,
         has_started: bool,
     },
@@ -89,7 +92,8 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
         u64::try_from(up.len()).unwrap_or(u64::MAX) >= least && missing.next().is_none()
     };
     let config = spec.update.unwrap_or_default();
-    if is_up {
+    let stage = service.stage();
+    if is_up && stage.and(early_stage(view, service, written)).is_none() {
         let monitor = Some(config.monitor).filter(|it| *it > 0);
         let monitor = monitor.unwrap_or(UpdateConfig::default().monitor);
         let running = wanted().filter_map(|task| task.running_at).max();
@@ -117,10 +121,12 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
                 |status| status.message.clone(),
             ),
     };
-    let since = progress.unwrap_or(written).max(written).after(config.delay);
+    let since = progress.max(stage.map(|stage| stage.since));
+    let since = since.unwrap_or(written).max(written).after(config.delay);
+    let is_held = stage.is_some_and(|stage| stage.held_since.is_some());
     Standing::Waits {
         why,
-        since: Some(since).filter(|_| !new().any(is_at_work)),
+        since: Some(since).filter(|_| !is_held && !new().any(is_at_work)),
         has_started: tasks().any(|task| is_new(task) && after::has_started(view, task)),
     }
 }
@@ -180,13 +186,17 @@ pub(crate) fn last_failure(
     service: &Service,
     written: Time,
 ) -> (Option<TaskId>, String) {
+    let message = (service.update_status.as_ref()).map_or("", |it| &it.message);
+    if let Some(requests) = failure_in(message) {
+        return (None, requests.to_owned());
+    }
     let last = failures(view, service, written).max_by_key(|task| task.ended_at);
     let why = match last {
         Some(task) if task.status.state == TaskState::Complete => {
             "a task exited with 0; a service that runs once needs restart: \"no\"".to_owned()
         }
         Some(task) => task.status.err.to_string(),
-        None => (service.update_status.as_ref()).map_or_else(String::new, |it| it.message.clone()),
+        None => message.to_owned(),
     };
     (last.map(|task| task.id), why)
 }

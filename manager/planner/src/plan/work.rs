@@ -11,6 +11,7 @@ use super::nodes::{self, Verdict};
 use super::rebalance::Moves;
 use super::stale::Difference;
 use super::together;
+use super::update::Reports;
 use crate::constraint::Constraint;
 use crate::volumes::{self, Mounted};
 use crate::{Store, joins};
@@ -134,6 +135,10 @@ pub(super) struct Work<'a> {
     pub(super) wake: Option<Time>,
     /// Rest of an update in progress, which has a wake-up time of its own.
     pub(super) backlog: Option<Backlog>,
+    /// The service with its previous template while it has slots beyond a stage, and the decisions about those.
+    pub(super) earlier: Option<&'a Arc<Service>>,
+    pub(super) kept: Option<Box<Work<'a>>>,
+    pub(super) reports: Option<&'a Reports>,
     constraints: Option<Vec<Constraint>>,
     seen: BTreeMap<NodeId, NodeFacts>,
     differences: BTreeMap<u64, Difference>,
@@ -183,6 +188,9 @@ impl<'a> Work<'a> {
             guards: Vec::new(),
             wake: None,
             backlog: None,
+            earlier: None,
+            kept: None,
+            reports: None,
             constraints,
             seen: BTreeMap::new(),
             differences: BTreeMap::new(),
@@ -214,6 +222,12 @@ impl<'a> Work<'a> {
     pub(super) fn is_updating(&self) -> bool {
         let status = self.service.update_status.as_ref();
         status.is_some_and(|status| status.state.is_in_progress())
+    }
+
+    /// Returns the work on the slots beyond the stage, if the service has such slots.
+    pub(super) fn kept(&mut self) -> Option<&mut Self> {
+        let (view, earlier, now) = (self.view, self.earlier?, self.now);
+        Some((self.kept).get_or_insert_with(|| Box::new(Self::new(view, earlier, now))))
     }
 
     /// True for tasks of a job's earlier iterations.

@@ -2,9 +2,10 @@
 //!
 //! Owns: what counts as a problem, its advice and its cause, and the time after which it is an alert.
 //! Invariant: only [`Problem::reason`] can quote a task, a node or a server. All other texts are wsw's own
-//! words and the names of objects, so they can be sent elsewhere.
+//! words, the names of objects and descriptions of failed requests, so they can be sent elsewhere.
 //! Never: changes anything.
 
+mod delivery;
 mod nodes;
 mod routes;
 mod services;
@@ -111,6 +112,7 @@ const fn delay(kind: Kind) -> Nanos {
         Kind::VolumeLost
         | Kind::CertificateExpires
         | Kind::ReleaseFailed
+        | Kind::NewImage
         | Kind::BackupOverdue
         | Kind::CheckFailed => 0,
         Kind::RouteFailing | Kind::DiskFull | Kind::NodeWarning | Kind::ReceiverFailing => {
@@ -136,6 +138,8 @@ impl Problems {
         let mut found = nodes::problems(view, facts);
         found.extend(services::problems(view, facts.now, &found));
         found.extend(services::releases(view));
+        found.extend(delivery::sources(view));
+        found.extend(delivery::images(view, facts.now));
         found.extend(routes::problems(view, facts));
         found.extend(volumes::problems(view));
         found.extend(receivers(view, facts));

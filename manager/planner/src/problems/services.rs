@@ -7,9 +7,11 @@ use crate::constraint::Constraint;
 use crate::plan::diagnosis::{self, Finding, blocking_volume};
 use crate::plan::{WAITS, has_schedule};
 use wsw_api::automation::STACK;
+use wsw_api::gateway::requests::{FAILED, failure_in};
 use wsw_api::labels::AFTER;
 use wsw_api::object::Service;
 use wsw_api::problem::{Kind, Object, Subject};
+use wsw_api::release::Failure;
 use wsw_api::spec::ServiceMode;
 use wsw_api::task::Task;
 use wsw_api::time::{MINUTE, Nanos, Time};
@@ -47,6 +49,11 @@ fn describe(view: &Store, service: &Service, found: Finding, of_nodes: &[Problem
     if let ServiceMode::Replicated { .. } = service.spec.mode {
         let (running, wanted) = (diagnosis::running(view, service), view.replicas(service));
         problem.figures = format!("{running} of {wanted} replicas");
+    }
+    if let Some(requests) =
+        failure_in(&problem.reason).filter(|_| problem.kind == Kind::UpdatePaused)
+    {
+        problem.figures = requests.to_owned();
     }
     let mut tasks = view.tasks_of_service(&service.id);
     if release.is_some_and(|it| it.head.state.is_in_progress()) {
@@ -176,17 +183,26 @@ pub(super) fn releases(view: &Store) -> impl Iterator<Item = Problem> {
             Some(why) => format!("{figures}: {}: {}", why.service, why.message),
             None => figures.clone(),
         };
+        // Any other reason may quote a task.
+        let is_of_requests = |why: &Failure| why.task.is_none() && why.message.starts_with(FAILED);
+        let is_own = release.failure.as_ref().is_some_and(is_of_requests);
         let found = Problem {
-            figures,
+            figures: if is_own { reason.clone() } else { figures },
             ..Problem::new(
                 Object::Release.with(&release.stack),
                 Kind::ReleaseFailed,
                 reason,
             )
         };
-        found.fixed_by(
-            "Correct the project, or take the change back. Then, in its directory",
-            "wsw deploy",
-        )
+        match view.source(&release.stack) {
+            Some(_) => found.fixed_by(
+                "Push a correction, or try the same commit again",
+                format!("wsw source sync {}", release.stack),
+            ),
+            None => found.fixed_by(
+                "Correct the project, or take the change back. Then, in its directory",
+                "wsw deploy",
+            ),
+        }
     })
 }

@@ -338,11 +338,19 @@ pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, Str
         Step::Applied(at) => (at, "up"),
         Step::Reverted(at) => (at, "restored"),
     };
+    let is_last = (view.last_release(&head.stack)).is_some_and(|it| it.head.number == head.number);
+    let status = service.and_then(|it| it.update_status.as_ref());
+    let own =
+        status.filter(|it| is_last && it.started_at >= at && it.state == UpdateState::Completed);
+    let requests = own
+        .and_then(|it| it.message.split_once("; "))
+        .unwrap_or_default()
+        .1;
     let service = service.filter(|_| head.state.is_in_progress());
     match service.map(|service| standing(view, service, at)) {
         Some(Standing::Waits { why, .. }) if done == "restored" => ("restoring", why),
         Some(Standing::Waits { why, .. }) => ("starting", why),
         Some(Standing::Failed(_, why)) => ("failed", why),
-        Some(Standing::Up(_)) | None => (done, String::new()),
+        Some(Standing::Up(_)) | None => (done, requests.to_owned()),
     }
 }

@@ -12,6 +12,7 @@ use wsw_api::error::Result;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
 use wsw_api::release::{Failure, NetworkSwap, Part, Release, State, Step};
 use wsw_api::spec::ServiceSpec;
+use wsw_api::stages::Stages;
 use wsw_api::time::Time;
 
 /// One step.
@@ -126,6 +127,16 @@ fn apply(
     {
         if let Change::PutService(service) = change {
             skip_job(view, service);
+            // It has passed its stages before.
+            let has_stages = Stages::of_stored(&service.spec.annotations.labels).is_some();
+            if has_stages
+                && service
+                    .previous_template
+                    .is_some_and(|it| it != service.template)
+            {
+                let message = format!("release {} restores an earlier one", head.number);
+                service.update_status = Some(rollback_status(now, &message));
+            }
         }
     }
     Ok(Some(decision))

@@ -33,7 +33,9 @@ pub(crate) fn replace(
     service.ports = ports::allocate(view, &service.spec.endpoint, &old.ports)?;
     service.previous_template = match &service.previous_spec {
         None => None,
-        Some(spec) if spec.task != old.spec.task => old.previous_template,
+        Some(spec) if spec.task != old.spec.task || spec.endpoint != old.spec.endpoint => {
+            old.previous_template
+        }
         Some(_) => Some(old.template),
     };
     let mut changes = Vec::new();
@@ -46,9 +48,11 @@ pub(crate) fn replace(
         }
     };
     if service.template == old.template && service.update_status.is_none() {
-        // The write changes no task: an update in progress continues.
+        // The write changes no task: an update in progress continues, and one that has failed in a stage
+        // stays paused.
         let status = old.update_status.clone();
-        service.update_status = status.filter(|status| status.state.is_in_progress());
+        service.update_status =
+            status.filter(|status| status.state.is_in_progress() || old.is_staged());
     }
     let mut guards = vec![
         Guard::ServiceExists(id),

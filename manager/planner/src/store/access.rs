@@ -17,7 +17,7 @@ impl Store {
     }
 
     pub fn user(&self, id: &UserId) -> Option<&Arc<User>> {
-        self.users.get(id)
+        self.users.get(id).or_else(|| self.user_of_source(id))
     }
 
     /// Returns the user of a certificate, unless it is gone or has expired.

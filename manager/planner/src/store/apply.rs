@@ -174,6 +174,8 @@ impl Store {
             Change::SetGrants(stack, grants) => self.set_grants(stack, grants.as_ref(), touched),
             Change::SetOwners(rows) => set_rows(&mut self.owners, rows),
             Change::SetAccess(new) => self.access = Some(new.clone()),
+            Change::SetSource(stack, new) => self.set_source(stack, new.as_ref(), touched),
+            Change::SetFollowed(rows) => self.set_followed(rows),
         }
     }
 
@@ -344,6 +346,7 @@ impl Store {
         }
         self.auths.remove(id);
         self.scales.remove(id);
+        self.followed.remove(id);
         self.forget_failures(id);
         if let Some(old) = self.services.remove(id) {
             self.unindex_service(&old);

@@ -84,6 +84,9 @@ impl Store {
         list.add(&self.grants, &taken.grants, |stack, _| {
             format!("grants of stack {stack}")
         });
+        list.add(&self.sources, &taken.sources, |stack, _| {
+            format!("source of stack {stack}")
+        });
         list.add(&self.nodes, &taken.nodes, |id, _| format!("node {id}"));
         list.add(&self.tasks, &taken.tasks, |id, _| format!("task {id}"));
         match (list.named.join(", "), list.more) {

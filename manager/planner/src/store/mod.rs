@@ -16,6 +16,7 @@ mod certificates;
 mod change_set;
 mod checksum;
 mod containers;
+mod delivery;
 mod differences;
 mod failures;
 mod gateway;
@@ -61,6 +62,7 @@ use wsw_api::alert::Alert;
 use wsw_api::automation::Automation;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
+use wsw_api::follow::Followed;
 use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId, UserId};
 use wsw_api::keyvalue::Receipt;
@@ -71,6 +73,7 @@ use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
 use wsw_api::problem::Subject;
 use wsw_api::registry::ServiceAuth;
+use wsw_api::source::Source;
 use wsw_api::spec::Protocol;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
@@ -150,6 +153,8 @@ pub struct Store {
     grants: OrdMap<String, Arc<Grants>>,
     owners: OrdMap<Name, String>,
     access: Option<Arc<Access>>,
+    sources: OrdMap<String, Arc<Source>>,
+    followed: OrdMap<ServiceId, Arc<Followed>>,
     /// The gateway's config in a user's part of the state, where it is no object.
     unlisted_config: Option<Arc<Payload>>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for

@@ -25,6 +25,15 @@ impl Store {
         (self.node(id)).is_some_and(|node| node.status.state == NodeState::Ready)
     }
 
+    /// Status message of a node that has said goodbye before its machine powered off.
+    pub(crate) const SHUTTING_DOWN: &str = "node is shutting down";
+
+    /// True if the node is down, and has not announced that.
+    pub(crate) fn has_gone_silent(&self, id: &NodeId) -> bool {
+        let message = self.node(id).map_or("", |node| &node.status.message);
+        self.is_down(id) && ![Self::LEAVING, Self::SHUTTING_DOWN].contains(&message)
+    }
+
     /// Status message of a node whose copies of volumes a restored swarm waits for.
     pub(crate) const RESTORED: &str = "the swarm was restored; waiting for its list of volumes";
 

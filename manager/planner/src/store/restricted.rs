@@ -48,6 +48,8 @@ impl Store {
             let grants = self.grants.get_key_value(stack);
             seen.grants
                 .extend(grants.map(|(name, own)| (name.clone(), own.clone())));
+            seen.sources
+                .extend(self.source(stack).map(|own| (stack.clone(), own.clone())));
             for release in self.releases_of(stack) {
                 seen.releases
                     .insert((stack.clone(), release.head.number), release.clone());
@@ -114,6 +116,8 @@ impl Store {
         self.services.insert(id, service.clone());
         self.scales
             .extend(whole.scales.get(&id).map(|it| (id, it.clone())));
+        self.followed
+            .extend(whole.followed(&id).map(|it| (id, it.clone())));
         self.failures
             .extend(whole.failures.get(&id).map(|it| (id, it.clone())));
         let mut touched = ChangeSet::default();

@@ -10,6 +10,7 @@ use wsw_api::alert::Alert;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::error::{Error, Result};
+use wsw_api::follow::Followed;
 use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NodeId, RequestId, ServiceId, SessionId, TaskId};
 use wsw_api::keyvalue::{Key, Receipt, Value};
@@ -19,6 +20,7 @@ use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadData};
 use wsw_api::registry::ServiceAuth;
 use wsw_api::release::{Part, Release};
+use wsw_api::source::Source;
 use wsw_api::task::Task;
 use wsw_api::time::Time;
 use wsw_api::volume::{StrayCopy, SwarmBackups, VolumeClaim};
@@ -98,6 +100,10 @@ pub struct Snapshot {
     pub owners: Vec<(Name, String)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Arc<Access>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sources: Vec<Arc<Source>>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub followed: Vec<(ServiceId, Arc<Followed>)>,
 }
 
 impl Store {
@@ -161,6 +167,8 @@ impl Store {
             grants: self.grants.clone().into_iter().collect(),
             owners: self.owners.clone().into_iter().collect(),
             access: self.access.clone(),
+            sources: self.sources().cloned().collect(),
+            followed: self.followed.clone().into_iter().collect(),
             values: self.values.rows(),
             receipts: self.receipts.values().cloned().collect(),
             certificates: self.certificates().cloned().collect(),
@@ -193,6 +201,10 @@ impl Store {
             grants: snapshot.grants.into_iter().collect(),
             owners: snapshot.owners.into_iter().collect(),
             access: snapshot.access,
+            sources: (snapshot.sources.into_iter())
+                .map(|own| (own.stack.clone(), own))
+                .collect(),
+            followed: snapshot.followed.into_iter().collect(),
             ..Self::default()
         };
         let mut touched = ChangeSet::default();

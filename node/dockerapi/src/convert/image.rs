@@ -35,11 +35,6 @@ pub fn digests(image: &Image) -> Vec<String> {
     image.repo_digests.iter().cloned().chain(own).collect()
 }
 
-/// Splits a reference into its name with any tag, and its digest, which may be empty.
-pub fn name_and_digest(reference: &str) -> (&str, &str) {
-    reference.split_once('@').unwrap_or((reference, ""))
-}
-
 fn descriptor(image: &Image) -> api::Descriptor {
     api::Descriptor {
         media_type: Some(image.manifest_media_type.clone()),

@@ -6,12 +6,12 @@
 //! Never: reads logs.
 
 use super::container::swarm_labels;
-use super::image::name_and_digest;
 use super::log_tag::{self, Tagged};
 use crate::{filters, resolve};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use wsw_api::log::{self, Driver, Line};
+use wsw_api::reference::name_and_digest;
 use wsw_api::spec::{LogDriver, TaskSpec};
 use wsw_api::standalone::Standalone;
 use wsw_api::{Error, NodeId, Result, ServiceId, Task, TaskId};

@@ -192,6 +192,8 @@ fn without_stalls(
 /// Keeps the builds and the kept contexts of a user apart from those of others.
 fn of_client(call: &Call, key: &str) -> String {
     match call.restricted().filter(|_| !key.is_empty()) {
+        // Each commit of a source has a user of its own.
+        Some(user) if user.is_source() => format!("{} {key}", user.name),
         Some(user) => format!("{} {key}", user.id),
         None => key.to_owned(),
     }

@@ -5,7 +5,6 @@
 use crate::backend::{Image, LocalNode};
 use crate::call::{self, Call};
 use crate::convert::container::{Container, ConversionContext};
-use crate::convert::image::name_and_digest;
 use crate::convert::task::container_id;
 use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
@@ -14,6 +13,7 @@ use crate::volume_store::Volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::overlay::NetworkRow;
+use wsw_api::reference::name_and_digest;
 use wsw_api::standalone;
 use wsw_api::{LocalTask, NetworkId, TaskId, Time};
 use wsw_engine_types::{container::ContainerSummary, network::Endpoint};

@@ -70,6 +70,21 @@ pub async fn access(call: Call) -> Answer {
     stream(&call, of, query, true, false).await
 }
 
+/// `GET /wsw/stacks/{name}/source/logs`: without `since`, the output of the last attempt.
+pub async fn source(call: Call) -> Answer {
+    let source = super::sources::find(&call.view().await?, &call.name)?;
+    let mut query = query(&call, service_tail(&call)?)?;
+    query.since = query.since.or(source.attempt.as_ref().map(|it| it.at));
+    stream(
+        &call,
+        LogSelector::Source(source.log_id()),
+        query,
+        true,
+        false,
+    )
+    .await
+}
+
 /// `GET /containers/{id}/logs`: logs of one container of this node.
 pub async fn container(call: Call) -> Answer {
     let id = super::containers::find(&call).await?;

@@ -188,6 +188,7 @@ pub async fn confine_build(
     options.rules = Some(BuildRules {
         images: access::image_rules(&whole, stack),
         is_privileged: whole.is_granted(stack, &Grant::Privileged),
+        is_unattended: user.is_source(),
     });
     names.retain(|name| whole.owner(name) != Some(stack));
     if !names.is_empty() {

@@ -206,7 +206,7 @@ impl Backend for Fixture {
         let tasks: Vec<_> = match of {
             LogSelector::Service(id) => store.tasks_of_service(&id).cloned().collect(),
             LogSelector::Task(id) => store.task(&id).cloned().into_iter().collect(),
-            LogSelector::Access(_) | LogSelector::Audit => Vec::new(),
+            LogSelector::Access(_) | LogSelector::Audit | LogSelector::Source(_) => Vec::new(),
         };
         let line = |task: &wsw_api::Task, stream: Stream, text: &str| Line {
             time: NOW,

@@ -117,6 +117,10 @@ impl Fixture {
             | Write::RemoveGrants { .. }
             | Write::TakeNames { .. }
             | Write::SetAccess(_)
+            | Write::PromoteService { .. }
+            | Write::Source { .. }
+            | Write::RefreshImage { .. }
+            | Write::SetFollowed { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

@@ -27,6 +27,9 @@ use wsw_builder::platform::Platform;
 use wsw_images::{self as store, TemporaryImage, WrittenDirectory};
 use wsw_runtime::{Controller, Executor, Runtime, TaskRequest};
 
+/// Weight of a step with low priority; that of a task is 1,024.
+const LOW_CPU_SHARES: u64 = 128;
+
 /// Parts of the node that a container needs.
 #[derive(Clone)]
 pub(super) struct NodeParts {
@@ -63,7 +66,7 @@ impl Container {
         node_parts: NodeParts,
         shown: &str,
         below: Vec<store::Layer>,
-        process: Process,
+        mut process: Process,
     ) -> Result<Self, Error> {
         // The first half of a container's id is that of its task.
         let own = shown
@@ -84,6 +87,7 @@ impl Container {
             | HostMount::Secret { target, .. } => target.clone(),
         });
         let targets = targets.collect();
+        process.has_low_priority &= !node_parts.runtime.missing_limits().cpu_shares;
         let request = request(id, &node_parts.hostname, &digest, process);
         let container = Self {
             steps: Arc::default(),
@@ -300,6 +304,11 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         spec: spec.clone(),
         host: HostOptions {
             shm_bytes: process.shm_bytes,
+            cpu_shares: if process.has_low_priority {
+                LOW_CPU_SHARES
+            } else {
+                0
+            },
             mount_options,
             ..HostOptions::default()
         },

@@ -1,11 +1,12 @@
-//! Git repositories for builds, loaded by the program `git` of this node.
+//! Git repositories for builds and sources, loaded by the program `git` of this node.
 //!
 //! Owns: git's settings, its limits on time and size, its error texts.
 //! Invariants: git runs no hook, credential helper or other command that a repository or user
-//! names, asks nobody for a password, and opens no connections but those of HTTP and its own protocol.
+//! names, asks nobody for a password, and opens no connections but those of HTTP, its own protocol, and SSH with a deploy key.
 //! A login is in git's environment alone. No process of git outlives its build.
 //! Never: parses an address (`wsw_builder::git` does).
 
+use super::ssh::{self, Ssh};
 use base64::Engine;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::collections::BTreeMap;
@@ -68,6 +69,22 @@ const SETTINGS: [&str; 8] = [
     "advice.detachedHead=false",
 ];
 
+/// A repository, with the deploy key of one that is reached by SSH.
+#[derive(Clone, Copy)]
+pub(crate) struct Git<'a> {
+    pub repository: &'a Repository,
+    pub ssh: Option<&'a Ssh>,
+}
+
+impl<'a> From<&'a Repository> for Git<'a> {
+    fn from(repository: &'a Repository) -> Self {
+        Self {
+            repository,
+            ssh: None,
+        }
+    }
+}
+
 /// Process group of a running git with its helpers. It is killed when this is dropped.
 struct Group(Option<Pid>);
 
@@ -109,7 +126,8 @@ fn login(repository: &Repository) -> Vec<(&'static str, String)> {
 }
 
 /// Runs git in a directory and returns its output.
-async fn run(repository: &Repository, directory: &Path, words: &[&str]) -> Result<String, Error> {
+async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, Error> {
+    let repository = git.repository;
     let mut command = Command::new(PROGRAM);
     for setting in SETTINGS {
         command.args(["-c", setting]);
@@ -127,6 +145,8 @@ async fn run(repository: &Repository, directory: &Path, words: &[&str]) -> Resul
                 .is_https_only
                 .then_some(("GIT_ALLOW_PROTOCOL", "https")),
         )
+        .envs(git.ssh.map(|_| ("GIT_ALLOW_PROTOCOL", "https:ssh")))
+        .envs(git.ssh.map(|ssh| ("GIT_SSH_COMMAND", ssh.command())))
         .envs(login(repository))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -167,7 +187,9 @@ async fn begin_of(stream: Option<impl AsyncRead + Unpin>) -> String {
 /// Finds the reason of a failure in git's messages. Those of the server are left out.
 fn reason(errors: &str) -> Option<String> {
     let of_kind = |kind: &str| errors.lines().find_map(|line| line.strip_prefix(kind));
-    let found = of_kind("fatal: ").or_else(|| of_kind("error: "))?;
+    let found = ssh::reason(errors)
+        .or_else(|| of_kind("fatal: "))
+        .or_else(|| of_kind("error: "))?;
     // Servers hide private repositories by asking for a login.
     if found.starts_with("could not read Username") {
         return Some("the repository does not exist or needs a login".to_owned());
@@ -176,8 +198,16 @@ fn reason(errors: &str) -> Option<String> {
     Some(visible.take(MAX_REASON).collect())
 }
 
+/// The places where a reference is looked for.
+type Order = [&'static str; 4];
+/// Git's own order.
+pub(crate) const TAGS_FIRST: Order = ["", "refs/", "refs/tags/", "refs/heads/"];
+/// Who may push a tag must not take the place of a protected branch with it.
+pub(crate) const BRANCHES_FIRST: Order = ["", "refs/heads/", "refs/tags/", "refs/"];
+
 /// Returns the id of the commit that the reference of a repository names.
-pub(super) async fn commit(repository: &Repository) -> Result<String, Error> {
+pub(crate) async fn commit(git: Git<'_>, order: Order) -> Result<String, Error> {
+    let repository = git.repository;
     let reference = match repository.reference.as_str() {
         "" => "HEAD",
         id if is_commit(id) => return Ok(id.to_ascii_lowercase()),
@@ -193,23 +223,23 @@ pub(super) async fn commit(repository: &Repository) -> Result<String, Error> {
         reference,
         commit_of_tag.as_str(),
     ];
-    let listed = tokio::time::timeout(LIST_TIMEOUT, run(repository, Path::new("/"), &words)).await;
+    let listed = tokio::time::timeout(LIST_TIMEOUT, run(git, Path::new("/"), &words)).await;
     let listed = listed.map_err(|_| {
         let seconds = LIST_TIMEOUT.as_secs();
         Error::Failed(format!("{repository}: no answer within {seconds} s"))
     })??;
-    find_commit(&listed, reference).ok_or_else(|| {
+    find_commit(&listed, reference, order).ok_or_else(|| {
         Error::Failed(format!(
             "{repository}: the repository has no branch or tag {reference:?}; a commit needs its full id"
         ))
     })
 }
 
-/// Finds a reference in the lines of `git ls-remote`, in git's own order: tags come before branches.
-fn find_commit(listed: &str, reference: &str) -> Option<String> {
+/// Finds a reference in the lines of `git ls-remote`.
+fn find_commit(listed: &str, reference: &str, order: Order) -> Option<String> {
     let lines = listed.lines().filter_map(|line| line.split_once('\t'));
     let ids: BTreeMap<&str, &str> = lines.map(|(id, name)| (name, id)).collect();
-    for directory in ["", "refs/", "refs/tags/", "refs/heads/"] {
+    for directory in order {
         let name = format!("{directory}{reference}");
         let commit_of_tag = format!("{name}^{{}}");
         let id = ids
@@ -223,22 +253,23 @@ fn find_commit(listed: &str, reference: &str) -> Option<String> {
 }
 
 /// Writes the files of a commit to a new directory, with those of its submodules.
-pub(super) async fn check_out(
-    repository: &Repository,
+pub(crate) async fn check_out(
+    git: Git<'_>,
     commit: &str,
     keeps_git_directory: bool,
     directory: &Path,
 ) -> Result<(), Error> {
+    let repository = git.repository;
     let failed = |error: std::io::Error| Error::Failed(format!("{repository}: {error}"));
     tokio::fs::create_dir(directory).await.map_err(failed)?;
     tokio::select! {
-        loaded = tokio::time::timeout(LOAD_TIMEOUT, load(repository, commit, directory)) => {
+        loaded = tokio::time::timeout(LOAD_TIMEOUT, load(git, commit, directory)) => {
             loaded.map_err(|_| {
                 let seconds = LOAD_TIMEOUT.as_secs();
                 Error::Failed(format!("{repository}: not loaded within {seconds} s"))
             })??;
         }
-        () = exceeds_limit(directory.to_owned()) => {
+        () = exceeds(directory.to_owned(), MAX_REPOSITORY) => {
             let limit = MAX_REPOSITORY >> 30;
             return Err(Error::Failed(format!("{repository}: it is larger than {limit} GiB")));
         }
@@ -253,11 +284,11 @@ pub(super) async fn check_out(
         .map_err(failed)
 }
 
-async fn load(repository: &Repository, commit: &str, directory: &Path) -> Result<(), Error> {
-    let url = repository.url.as_str();
-    run(repository, directory, &["init", "--quiet", "--template="]).await?;
+async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
+    let url = git.repository.url.as_str();
+    run(git, directory, &["init", "--quiet", "--template="]).await?;
     // Addresses of submodules may be relative to this one.
-    run(repository, directory, &["config", "remote.origin.url", url]).await?;
+    run(git, directory, &["config", "remote.origin.url", url]).await?;
     let one = [
         "fetch",
         "--quiet",
@@ -266,7 +297,7 @@ async fn load(repository: &Repository, commit: &str, directory: &Path) -> Result
         "origin",
         commit,
     ];
-    if run(repository, directory, &one).await.is_err() {
+    if run(git, directory, &one).await.is_err() {
         // Some servers send neither a part of the history nor a commit without a name.
         let all = [
             "fetch",
@@ -275,10 +306,10 @@ async fn load(repository: &Repository, commit: &str, directory: &Path) -> Result
             "+refs/heads/*:refs/remotes/origin/*",
             "+refs/tags/*:refs/tags/*",
         ];
-        run(repository, directory, &all).await?;
+        run(git, directory, &all).await?;
     }
     let words = ["checkout", "--quiet", "--force", "--detach", commit];
-    run(repository, directory, &words).await?;
+    run(git, directory, &words).await?;
     if directory.join(".gitmodules").symlink_metadata().is_err() {
         return Ok(());
     }
@@ -290,20 +321,20 @@ async fn load(repository: &Repository, commit: &str, directory: &Path) -> Result
         "--recursive",
         "--depth=1",
     ];
-    if run(repository, directory, &words).await.is_err() {
+    if run(git, directory, &words).await.is_err() {
         let with_history = words.get(..5).unwrap_or_default();
-        run(repository, directory, with_history).await?;
+        run(git, directory, with_history).await?;
     }
     Ok(())
 }
 
-/// Completes when the directory is larger than [`MAX_REPOSITORY`].
-async fn exceeds_limit(directory: PathBuf) {
+/// Completes when the directory is larger than the limit.
+pub(crate) async fn exceeds(directory: PathBuf, limit: u64) {
     loop {
         tokio::time::sleep(MEASURE_INTERVAL).await;
         let directory = directory.clone();
         let size = tokio::task::spawn_blocking(move || files::size(&directory)).await;
-        if size.is_ok_and(|size| size > MAX_REPOSITORY) {
+        if size.is_ok_and(|size| size > limit) {
             return;
         }
     }
@@ -352,9 +383,10 @@ mod tests {
             ("refs/tags/v1", Some("4")),
             ("x", None),
         ] {
-            let found = find_commit(&listed, reference);
+            let found = find_commit(&listed, reference, TAGS_FIRST);
             assert_eq!(found, expected.map(id), "{reference}");
         }
+        assert_eq!(find_commit(&listed, "v1", BRANCHES_FIRST), Some(id("2")));
     }
 
     #[test]

@@ -9,8 +9,10 @@
 //! Never: runs `git`: the node does ([`crate::host::Host::check_out`]).
 
 mod address;
+mod source;
 
 pub use address::{Login, Repository, is_commit};
+pub use source::private_key;
 
 use crate::{Client, Error, files};
 use std::path::{Path, PathBuf};
@@ -41,7 +43,7 @@ pub(crate) async fn with_login(mut repository: Repository, client: &dyn Client) 
 }
 
 /// Returns a directory of the files of a repository. Nobody else may change them meanwhile.
-pub(crate) fn directory_within(top: &Path, directory: &str) -> Result<PathBuf, Error> {
+pub fn directory_within(top: &Path, directory: &str) -> Result<PathBuf, Error> {
     let failed = |error: std::io::Error| files::at("open", &format!("/{directory}"), error);
     let top = top.canonicalize().map_err(failed)?;
     let found = top.join(directory).canonicalize().map_err(failed)?;

@@ -115,6 +115,7 @@ impl Session {
             shm_bytes: options.shm_bytes,
             ulimits: options.ulimits.clone(),
             limits: options.limits,
+            has_low_priority: options.rules.as_ref().is_some_and(|it| it.is_unattended),
         };
         let layer_key = self.uses.reserve_key(&key);
         let layers = self.execute(state, process, &layer_key).await?;

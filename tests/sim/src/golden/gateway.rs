@@ -72,6 +72,7 @@ fn rows(challenge: Challenge) -> Changes {
         node,
         slot: 1,
         shim: None,
+        template: None,
     };
     vec![
         (

@@ -12,6 +12,7 @@
 mod access;
 mod alerts;
 mod containers;
+mod delivery;
 mod fifth_level;
 mod files;
 mod frames;
@@ -97,6 +98,7 @@ pub fn all() -> Vec<Form> {
         .chain(gateway::all())
         .chain(releases::all())
         .chain(access::all())
+        .chain(delivery::all())
         .collect()
 }
 

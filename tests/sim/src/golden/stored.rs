@@ -191,6 +191,7 @@ fn second_level() -> [(&'static str, Entry); 3] {
     let progress = UpdateProgress {
         slots: 70_000,
         failures: 3,
+        stage: None,
     };
     let of = |change| Entry {
         changes: vec![change],
@@ -259,6 +260,7 @@ fn name(change: &Change) -> &'static str {
         | Change::SetGrants(..)
         | Change::SetOwners(_)
         | Change::SetAccess(_) => "access",
+        Change::SetSource(..) | Change::SetFollowed(_) => "delivery",
         Change::SetValues(_) | Change::RemoveKeyValueStore(_) => "values",
         Change::SetCertificate(..) | Change::SetIssuer(..) => "certificates",
         Change::PutRelease(..) | Change::ReleaseStep { .. } | Change::RemoveRelease { .. } => {

@@ -1,4 +1,4 @@
-//! The gateway's channel to the daemon: connections that no shim has taken, and wake-ups.
+//! The gateway's channel to the daemon: connections that no shim has taken, wake-ups and webhooks.
 //!
 //! Wasm tasks of other nodes are always reached this way. For containers it makes the tunnel that the
 //! net shim then uses by itself.
@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use tokio::net::TcpStream;
 use wsw_api::gateway::CLIENT;
-use wsw_api::gateway::shim::Wake;
+use wsw_api::gateway::shim::{Wake, Webhook};
 use wsw_api::relay::Opening;
 use wsw_api::shim::{Handover, HandoverOutcome, Loan, MAX_HANDOVER};
 use wsw_shim_common::handovers::answer;
@@ -24,6 +24,8 @@ pub(super) async fn serve(shared: Arc<Shared>, channel: Seqpacket) {
         let Some(connection) = message.descriptors.pop() else {
             if let Ok(Wake(service)) = rmp_serde::from_slice(&message.bytes) {
                 shared.context.waking.request(service);
+            } else if let Ok(Webhook { source }) = rmp_serde::from_slice(&message.bytes) {
+                shared.context.waking.call_webhook(source);
             }
             continue;
         };

@@ -20,13 +20,14 @@ use crate::relay::Relay;
 use crate::{Handover, Waking};
 use keeper::Keeper;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::ServiceId;
+use wsw_api::gateway::requests::Requests;
 use wsw_api::gateway::shim::{Answer, Command, Counts};
 use wsw_api::gateway::table::{Changes, Key, Row};
 use wsw_api::usage::ServedCount;
@@ -64,6 +65,8 @@ struct Shared {
     context: Context,
     pending: Mutex<Pending>,
     changed: Notify,
+    /// Services whose updates are judged.
+    judged: Mutex<BTreeSet<ServiceId>>,
     /// Notified when a connection took the way through the daemon: a channel may be missing.
     fell_back: Notify,
 }
@@ -85,6 +88,7 @@ impl Gateway {
             context,
             pending: Mutex::default(),
             changed: Notify::new(),
+            judged: Mutex::default(),
             fell_back: Notify::new(),
         });
         let (questions, asked) = mpsc::channel(MAX_QUESTIONS);
@@ -103,10 +107,20 @@ impl Gateway {
         if !complete && rows.is_empty() {
             return;
         }
-        let mut pending = self.shared.pending.lock();
+        let (mut pending, mut judged) = (self.shared.pending.lock(), self.shared.judged.lock());
         if complete {
+            judged.clear();
             pending.complete = true;
             pending.rows.clear();
+        }
+        for row in &rows {
+            match row {
+                (Key::Service(id), Some(Row::Service(row))) if row.judged.is_some() => {
+                    judged.insert(*id)
+                }
+                (Key::Service(id), _) => judged.remove(id),
+                _ => false,
+            };
         }
         pending.rows.extend(rows);
         self.shared.changed.notify_one();
@@ -120,6 +134,17 @@ impl Gateway {
     pub async fn served(&self, services: Vec<ServiceId>) -> Vec<(ServiceId, ServedCount)> {
         match self.ask(Command::Served(services)).await {
             Some(Answer::Served(counts)) => counts,
+            _ => Vec::new(),
+        }
+    }
+
+    /// Reports about the updates that are judged.
+    pub async fn requests(&self) -> Vec<(ServiceId, Requests)> {
+        if self.shared.judged.lock().is_empty() {
+            return Vec::new();
+        }
+        match self.ask(Command::Requests).await {
+            Some(Answer::Requests(reports)) => reports,
             _ => Vec::new(),
         }
     }

@@ -6,7 +6,14 @@
 //! where the old one stopped; a newer spec starts a new update; at most `parallelism` slots are in
 //! progress; a paused update replaces no task that runs.
 
+mod requests;
+mod stages;
 mod status;
+
+pub use requests::Reports;
+pub(crate) use requests::judged;
+pub(crate) use stages::STALLED;
+pub(super) use stages::{earlier, early_stage};
 
 use super::backlog::Backlog;
 use super::nodes::{Verdict, takes_tasks};
@@ -23,6 +30,7 @@ use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{Nanos, Time};
 
 /// Tasks of one slot; for a global service, of one node.
+#[derive(Clone, Copy)]
 pub(super) struct SlotTasks<'t, 'a> {
     pub(super) group: u32,
     pub(super) tasks: &'t [&'a Arc<Task>],
@@ -60,6 +68,8 @@ pub(super) struct Rollout {
     hold: Option<Arc<str>>,
     /// Room for new tasks beside the old ones, for `start-first`.
     pub(super) room: Room,
+    /// Set before the last stage. The rest of the rollout then knows only the slots within it.
+    staging: Option<Box<stages::Staging>>,
 }
 
 impl Rollout {
@@ -124,8 +134,9 @@ impl Rollout {
         rollout
     }
 
-    /// Creates the rollout of a job, which replaces nothing: an update begins a new iteration.
-    pub(super) fn of_job() -> Self {
+    /// Creates a rollout that replaces nothing: for slots beyond the stage, and for a job, whose update begins
+    /// a new iteration.
+    pub(super) fn without_budget() -> Self {
         Self::idle(UpdateConfig::default(), true)
     }
 
@@ -141,6 +152,7 @@ impl Rollout {
             failed: None,
             hold: None,
             room: Room::default(),
+            staging: None,
         }
     }
 
@@ -269,9 +281,8 @@ impl Rollout {
     /// Records that a task of the current template has exited by itself.
     pub(super) fn record_exit(&mut self, work: &Work<'_>, task: &Task) {
         let ended_at = task.ended_at.unwrap_or(task.meta.updated_at);
-        let is_monitored = task
-            .running_at
-            .is_none_or(|at| ended_at <= at.after(self.monitor()));
+        let is_monitored = self.staging.is_some()
+            || (task.running_at).is_none_or(|at| ended_at <= at.after(self.monitor()));
         let is_of_update = is_replacement(task) && self.is_since_start(work, task);
         let is_done = task.status.state == TaskState::Complete
             && super::standing::may_end(work.service)

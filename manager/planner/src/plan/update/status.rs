@@ -5,12 +5,14 @@
 //!                                                                      └──> rollback_paused
 //! ```
 
-use super::Rollout;
+use super::requests::Evidence;
+use super::{Rollout, stages};
 use crate::plan::work::Work;
 use crate::revision;
+use crate::volumes::node_name;
 use wsw_api::entry::Change;
 use wsw_api::feature::Feature;
-use wsw_api::id::TaskId;
+use wsw_api::gateway::requests::failure_in;
 use wsw_api::object::{UpdateProgress, UpdateState, UpdateStatus};
 use wsw_api::spec::FailureAction;
 
@@ -21,7 +23,8 @@ const HELD: &str = "update in progress; it ";
 impl Rollout {
     /// Number of slots that differ from the spec.
     fn outdated(&self) -> u64 {
-        u64::try_from(self.backlog.outdated.len()).unwrap_or(u64::MAX)
+        let beyond = self.staging.as_ref().map_or(0, |staging| staging.outdated);
+        self.backlog.outdated.len() as u64 + beyond
     }
 
     pub(super) fn change_status(&mut self, work: &mut Work<'_>) {
@@ -42,7 +45,7 @@ impl Rollout {
     }
 
     fn start(&self, work: &mut Work<'_>) {
-        if self.outdated() == 0 {
+        if self.outdated() == 0 && self.staging.is_none() {
             return;
         }
         let status = UpdateStatus {
@@ -57,14 +60,10 @@ impl Rollout {
 
     /// Continues an update in progress: fails, completes or counts.
     fn proceed(&mut self, work: &mut Work<'_>, status: &UpdateStatus) {
-        let progress = self.progress_since(work, status.progress);
-        let counted = progress.unwrap_or(UpdateProgress {
-            slots: self.outdated().max(1),
-            failures: self.failures,
-        });
-        let failed = self.failed.filter(|_| self.is_over_ratio(counted));
-        if let Some(task) = failed
-            && self.fail(work, status, progress, task)
+        let mut progress = self.progress_since(work, status.progress);
+        let evidence = Evidence::of(work);
+        if let Some(cause) = self.failure(work, progress, &evidence)
+            && self.fail(work, status, progress, &cause)
         {
             return;
         }
@@ -72,25 +71,29 @@ impl Rollout {
             // The steps of this plan may have ended the update, or made room in its budget.
             self.backlog.wake = Some(work.now);
         }
-        let next = if self.finished {
-            let (state, message) = if self.is_rollback {
-                (UpdateState::RollbackCompleted, "rollback completed")
-            } else {
-                (UpdateState::Completed, "update completed")
-            };
+        let mut place = String::new();
+        if let Some((staging, progress)) = self.staging.as_ref().zip(progress.as_mut()) {
+            let stage;
+            (stage, place) = staging.advance(work, self, &evidence);
+            progress.stage = Some(stage);
+        }
+        let next = if self.finished && self.staging.is_none() && evidence.permits(work) {
+            let (state, message) = self.completion(status, evidence);
             UpdateStatus {
                 state,
                 started_at: status.started_at,
                 completed_at: Some(work.now),
-                message: message.to_owned(),
+                message,
                 progress,
             }
         } else {
             let has_news = self.room.obstacle.is_some()
                 || self.hold.is_some()
-                || status.message.starts_with(HELD);
+                || status.message.starts_with(HELD)
+                || self.staging.is_some()
+                || status.message.contains(stages::STAGE);
             let message = if has_news && !self.is_rollback {
-                self.message("update in progress")
+                self.message(&format!("update in progress{place}"))
             } else {
                 status.message.clone()
             };
@@ -105,21 +108,69 @@ impl Rollout {
         }
     }
 
+    /// Returns the last state, with what the requests have shown.
+    fn completion(&self, status: &UpdateStatus, evidence: Evidence) -> (UpdateState, String) {
+        let (state, text, requests) = match evidence {
+            _ if self.is_rollback => {
+                let cause = failure_in(&status.message).map(str::to_owned);
+                (UpdateState::RollbackCompleted, "rollback completed", cause)
+            }
+            Evidence::Passed(numbers) => (UpdateState::Completed, "update completed", numbers),
+            Evidence::Failed(cause) => (UpdateState::Completed, "update completed", Some(cause)),
+            Evidence::Undecided => (UpdateState::Completed, "update completed", None),
+        };
+        (
+            state,
+            requests.map_or_else(|| text.to_owned(), |requests| format!("{text}; {requests}")),
+        )
+    }
+
+    /// Returns the cause, if the update has failed.
+    fn failure(
+        &self,
+        work: &Work<'_>,
+        progress: Option<UpdateProgress>,
+        evidence: &Evidence,
+    ) -> Option<String> {
+        let mut counted = progress.unwrap_or(UpdateProgress {
+            slots: self.outdated().max(1),
+            failures: self.failures,
+            stage: None,
+        });
+        let silent = self.staging.as_ref().map_or(&[][..], |it| &it.silent);
+        counted.failures = counted.failures.saturating_add(silent.len() as u64);
+        let cause = match (self.failed, silent.first()) {
+            _ if !self.is_over_ratio(counted) => None,
+            (Some(task), _) => Some(format!("failure or early termination of task {task}")),
+            (_, node) => node.map(|node| {
+                format!(
+                    "the silence of {} after its update",
+                    node_name(work.view, node)
+                )
+            }),
+        };
+        match evidence {
+            Evidence::Failed(requests) => cause.or_else(|| Some(requests.clone())),
+            _ => cause,
+        }
+    }
+
     /// Counters including this plan; none while a manager could not read them.
     fn progress_since(
         &self,
         work: &Work<'_>,
         before: Option<UpdateProgress>,
     ) -> Option<UpdateProgress> {
-        let before = before.unwrap_or(UpdateProgress {
+        let before = before.unwrap_or_else(|| UpdateProgress {
             slots: self.outdated(),
             failures: 0,
+            stage: stages::stage(work.view, work.service, work.now),
         });
         work.view
             .knows(Feature::UpdateProgress)
             .then(|| UpdateProgress {
-                slots: before.slots,
                 failures: before.failures.saturating_add(self.failures),
+                ..before
             })
     }
 
@@ -134,9 +185,9 @@ impl Rollout {
         work: &mut Work<'_>,
         status: &UpdateStatus,
         progress: Option<UpdateProgress>,
-        task: TaskId,
+        cause: &str,
     ) -> bool {
-        let cause = format!("due to failure or early termination of task {task}");
+        let cause = format!("due to {cause}");
         let action = self.config.failure_action;
         if action == FailureAction::Continue {
             return false;

@@ -9,7 +9,6 @@ mod networks;
 mod ports;
 pub(super) mod standalone;
 
-use super::image::name_and_digest;
 use super::task::container_id;
 use crate::backend::{Backend, Image, LocalNode};
 use crate::filters::Filters;
@@ -18,6 +17,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use wsw_api::health::State;
 use wsw_api::placeholders::Fields;
+use wsw_api::reference::name_and_digest;
 use wsw_api::reference::with_tag;
 use wsw_api::spec::{Annotations, ContainerSpec};
 use wsw_api::standalone::Standalone;

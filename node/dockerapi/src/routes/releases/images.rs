@@ -4,13 +4,13 @@
 //! again unless the user asks for it.
 
 use crate::call::Call;
-use crate::convert::image::name_and_digest;
 use crate::error::ApiError;
 use crate::routes::services;
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::image::ImageDescriptor;
+use wsw_api::reference::name_and_digest;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::Part;
 use wsw_api::spec::{Platform, TaskSpec};
@@ -51,7 +51,11 @@ async fn unchanged<'a>(
 }
 
 /// Adds digests and platforms to the services. Returns warnings.
-pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest) -> Vec<String> {
+pub(super) async fn pin(
+    call: &Call,
+    view: &Store,
+    request: &mut ReleaseRequest,
+) -> Result<Vec<String>, ApiError> {
     let (mut wanted, mut looked_up) = (BTreeMap::new(), Vec::new());
     let stack = view.guarded(Some(&call.name));
     let rules = stack.map(|stack| wsw_planner::access::image_rules(view, stack));
@@ -91,10 +95,15 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
             );
         }
     }
-    let missing = found.values().filter_map(|found| found.as_ref().err());
-    missing
-        .map(|error| format!("each node has to find an image by its name: {error}"))
-        .collect()
+    let missing = || found.values().filter_map(|found| found.as_ref().err());
+    // A source tries again later. Its release would wait for the registry, and fail.
+    let is_source = call.user.as_ref().is_some_and(|user| user.is_source());
+    if let Some(error) = missing().find(|it| is_source && it.class == wsw_api::Class::Unavailable) {
+        return Err(error.clone().into());
+    }
+    let warnings =
+        missing().map(|error| format!("each node has to find an image by its name: {error}"));
+    Ok(warnings.collect())
 }
 
 /// Returns what the images and the request say about the data of each service, by its name.

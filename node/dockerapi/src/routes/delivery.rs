@@ -1,0 +1,58 @@
+//! `/wsw/services/{name}/promote` and `…/image`: the hold of an update, and the tag that a service follows.
+
+use crate::call::{self, Call};
+use crate::error::Answer;
+use crate::resolve;
+use crate::time::rfc3339;
+use wsw_api::control::Write;
+use wsw_api::feature::Feature;
+use wsw_api::follow::{Follow, Phase};
+use wsw_api::labels::FOLLOW;
+use wsw_api::{Error, ServiceId};
+use wsw_engine_types::source::FollowedImage;
+use wsw_planner::follow::new_image;
+
+async fn write(call: Call, write: fn(ServiceId) -> Write) -> Answer {
+    let view = call.view().await?;
+    let id = resolve::service(&view, &call.name)?.id;
+    // A leader of an earlier version could not read it.
+    view.require(Feature::Delivery)?;
+    call.write(write(id)).await?;
+    call::empty()
+}
+
+/// `POST /wsw/services/{name}/promote`.
+pub async fn promote(call: Call) -> Answer {
+    write(call, |id| Write::PromoteService { id }).await
+}
+
+/// `POST /wsw/services/{name}/image`.
+pub async fn refresh(call: Call) -> Answer {
+    write(call, |id| Write::RefreshImage { id }).await
+}
+
+/// `GET /wsw/services/{name}/image`.
+pub async fn image(call: Call) -> Answer {
+    let view = call.view().await?;
+    let service = resolve::service(&view, &call.name)?;
+    let missing = || Error::invalid(format!("service {} has no label {FOLLOW}", service.name()));
+    let follow = Follow::of_stored(&service.spec.annotations.labels).ok_or_else(missing)?;
+    let own = view.followed(&service.id).cloned().unwrap_or_default();
+    let status = match new_image(&service, &own, &follow) {
+        None if own.found.is_none() => "has not been looked up yet".to_owned(),
+        None => "is the image that the service has".to_owned(),
+        Some((digest, _)) if digest == own.tried => {
+            format!("is {digest}, which was released before")
+        }
+        Some((digest, from)) if from > call.backend.now() => {
+            format!("is {digest}, which is too young until {}", rfc3339(from))
+        }
+        Some((digest, _)) => format!("is {digest}, which is new"),
+    };
+    call::ok(&FollowedImage {
+        name: own.name.clone(),
+        is_asking: own.is_requested || matches!(own.phase, Phase::Due(_)),
+        status,
+        error: own.error.clone().unwrap_or_default(),
+    })
+}

@@ -1,0 +1,162 @@
+//! Addresses and logins of the repositories that sources follow. Unlike builds, they may use SSH. Pure.
+
+use super::{Login, Repository, TOKEN_USER};
+use crate::Error;
+
+const SSH: &str = "ssh://";
+
+impl Repository {
+    /// Parses the address of a source, which may also be `ssh://USER@HOST/PATH` or `USER@HOST:PATH`.
+    pub fn of_source(address: &str) -> Result<Self, Error> {
+        let invalid = |why: &str| Error::Failed(format!("address: {why}"));
+        let (url, fragment) = address.split_once('#').unwrap_or((address, ""));
+        let server = match url.strip_prefix(SSH) {
+            Some(rest) => rest.split_once('/'),
+            None if url.contains("://") => None,
+            None => url
+                .split_once(':')
+                .filter(|(server, _)| server.contains('@')),
+        };
+        let Some((server, path)) = server else {
+            let is_known = ["https://", "http://", "git://"]
+                .iter()
+                .any(|it| url.starts_with(it));
+            is_known.then_some(()).ok_or_else(|| {
+                invalid("use https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH, and add #BRANCH")
+            })?;
+            let mut parsed = Self::parse(address)?;
+            // Submodules must not lead from a public server to programs of the node.
+            parsed.is_https_only = url.starts_with("https://");
+            return match parsed.login {
+                Some(_) => Err(invalid(
+                    "it has a login; put that into a secret, and name it with --login-secret",
+                )),
+                None => Ok(parsed),
+            };
+        };
+        let (user, host) = server.rsplit_once('@').unwrap_or(("git", server));
+        let is_name = |text: &str, more: &str| {
+            text.starts_with(|it: char| it.is_ascii_alphanumeric() || it == '[')
+                && text
+                    .chars()
+                    .all(|it| it.is_ascii_alphanumeric() || more.contains(it))
+        };
+        if !is_name(user, "._-") || !is_name(host, "._-:[]") || path.starts_with('-') {
+            return Err(invalid(
+                "its user, host or path has characters that SSH does not allow",
+            ));
+        }
+        let checked = Self::parse(&format!("https://{host}/{path}#{fragment}"))?;
+        Ok(Self {
+            url: url.to_owned(),
+            is_https_only: true,
+            ..checked
+        })
+    }
+
+    pub fn is_ssh(&self) -> bool {
+        self.url.starts_with(SSH) || !self.url.contains("://")
+    }
+}
+
+fn text(secret: &[u8]) -> Result<&str, &'static str> {
+    let text = str::from_utf8(secret).map_err(|_| "it is not text in UTF-8")?;
+    Ok(text.trim_start_matches('\u{feff}').trim())
+}
+
+impl Login {
+    /// Reads `TOKEN` or `USER:PASSWORD`. No error quotes it.
+    pub fn of_secret(secret: &[u8]) -> Result<Self, &'static str> {
+        let text = text(secret)?;
+        if text.is_empty() || text.contains(char::is_control) {
+            return Err(
+                "want one line with TOKEN or USER:PASSWORD; a deploy key needs an address with SSH",
+            );
+        }
+        let (user, password) = text.split_once(':').unwrap_or((TOKEN_USER, text));
+        Ok(Self {
+            user: user.to_owned(),
+            password: password.to_owned(),
+        })
+    }
+}
+
+/// Returns a private key in the form that `ssh` reads, however an editor has saved it. No error quotes it.
+pub fn private_key(secret: &[u8]) -> Result<String, &'static str> {
+    let text = text(secret)?;
+    let first = text.lines().next().unwrap_or_default();
+    match first.starts_with("-----BEGIN ") && first.ends_with("PRIVATE KEY-----") {
+        true => Ok(text.replace("\r\n", "\n") + "\n"),
+        false => {
+            Err("want a private key as ssh-keygen writes it, and not the file that ends in .pub")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    #[test]
+    fn reads_the_forms_that_forges_show() {
+        for (address, is_ssh) in [
+            ("https://git.example.com/a/shop#main:deploy", false),
+            (
+                "ssh://git@git.example.com:2222/a/shop.git#main:deploy",
+                true,
+            ),
+            ("git@git.example.com:a/shop.git#main:deploy", true),
+        ] {
+            let parsed = Repository::of_source(address).unwrap();
+            assert_eq!(
+                (parsed.to_string().as_str(), parsed.is_ssh()),
+                (address, is_ssh)
+            );
+            assert_eq!((&*parsed.reference, &*parsed.directory), ("main", "deploy"));
+        }
+    }
+
+    #[test]
+    fn refuses_options_logins_and_local_paths() {
+        for address in [
+            "ssh://-oProxyCommand=x/a",
+            "-oX@host:a",
+            "git@host:-a",
+            "ssh://git:hidden@host/a",
+            "https://me:hidden@host/a",
+            "git@host:a b",
+            "/srv/shop.git",
+            "file:///srv/shop.git",
+            "ext::sh -c x",
+            "https://host/a#--upload-pack=x",
+        ] {
+            let error = Repository::of_source(address).unwrap_err().to_string();
+            assert!(!error.contains("hidden"), "{error}");
+        }
+    }
+
+    #[test]
+    fn secrets_may_come_from_any_editor() {
+        let login = Login::of_secret(b"\xef\xbb\xbfabc\r\n").unwrap();
+        assert_eq!((&*login.user, &*login.password), (TOKEN_USER, "abc"));
+        assert_eq!(Login::of_secret(b"me:a:b").unwrap().password, "a:b");
+        let key = "-----BEGIN OPENSSH PRIVATE KEY-----\r\nabc\r\n-----END OPENSSH PRIVATE KEY-----";
+        assert!(Login::of_secret(key.as_bytes()).is_err());
+        assert_eq!(
+            private_key(key.as_bytes()).unwrap(),
+            key.replace('\r', "") + "\n"
+        );
+        assert!(private_key(b"ssh-ed25519 AAAA").is_err());
+    }
+
+    proptest! {
+        #[test]
+        fn no_accepted_address_is_an_option(address in "(ssh://|https://)?[-a@:/#\\[\\] .]{0,12}|\\PC{0,20}") {
+            if let Ok(parsed) = Repository::of_source(&address) {
+                prop_assert!(!parsed.url.starts_with('-') && !parsed.url.starts_with("ssh://-"));
+                prop_assert!(!parsed.url.contains(char::is_whitespace) && parsed.login.is_none());
+            }
+        }
+    }
+}
