@@ -4,7 +4,7 @@ import { h, patch } from "./dom.js";
 import { harmless } from "./format.js";
 import { nodeList, shownNodes } from "./nodes.js";
 import { alertList, problemList } from "./problems.js";
-import { routeTable, volumeTable } from "./resources.js";
+import { routeTable, sourceTable, volumeTable } from "./resources.js";
 import { releaseList, serviceTable } from "./services.js";
 import { element } from "./surroundings.js";
 
@@ -45,7 +45,8 @@ export function showOverview(page, problems) {
   // A search or a stack leaves the volumes and routes of its services.
   const names = (stack || words) && new Set(services.map((it) => it.name));
   const isShown = (/** @type {string[]} */ users) => !names || users.some((name) => names.has(name));
-  patch(element("resources"), volumeTable(page, isShown), routeTable(page, isShown));
+  const sources = sourceTable(page, (name) => (stack ? name === stack : has([name])));
+  patch(element("resources"), sources, volumeTable(page, isShown), routeTable(page, isShown));
   patch(element("alerts"), alertList(problems));
   patch(element("nodes"), nodeList(model, nodes, usage));
 }

@@ -83,7 +83,7 @@ export function badge(text, tone) {
 /** @param {Problem} problem */
 function problemRow(problem) {
   const [service] = problem.Services;
-  const kind = { node: "nodes", machine: "nodes", release: "stacks" }[problem.Object];
+  const kind = { node: "nodes", machine: "nodes", release: "stacks", source: "stacks" }[problem.Object];
   const link = kind ? address(kind, problem.Key) : service && address("services", service);
   return h(
     "div.problem",

@@ -1,4 +1,4 @@
-//! The tables of claimed volumes with their backups, and of routes with their certificates.
+//! The tables of claimed volumes with their backups, of routes with their certificates, and of sources.
 
 import { h, panel, table } from "./dom.js";
 import { ago, bytes, duration, harmless } from "./format.js";
@@ -11,8 +11,12 @@ import { routeLinks } from "./services.js";
 /** @typedef {{ Name: string, Node: string, Status: string, Size: number, Services: string[], Backup: Backup, Stray: boolean }} Volume */
 /** @typedef {{ Issuer: string, NotAfter: string, Error: string }} Certificate */
 /** @typedef {{ URL: string, Service: string, Error: string, Certificate: Certificate | null }} Route */
+/** @typedef {{ Stack: string, Address: string, State: string, Commit: string, Release: number, Error: string, Drift: string[] }} Source */
 
 const SHOWN = 50;
+const SHORT_COMMIT = 7;
+/** @type {Record<string, string>} Tones of the states of a source in which it is not at work. */
+const SOURCE_TONES = { current: "good", paused: "", retrying: "warn", failed: "bad", "rolled back": "bad" };
 const LISTS_EVERY = 5000;
 
 /**
@@ -100,4 +104,26 @@ export function routeTable(page, isShown) {
     ),
   );
   return rows.length > 0 && panel("Routes and certificates", table(["Route", "Service.optional", "Issuer.optional", "Certificate"], rows), rest(routes));
+}
+
+/**
+ * @param {Page} page
+ * @param {(stack: string) => boolean} isShown
+ */
+export function sourceTable(page, isShown) {
+  /** @type {Source[]} */
+  const all = page.answers.get("/api/sources", LISTS_EVERY) ?? [];
+  const sources = all.filter((it) => isShown(it.Stack));
+  const rows = sources.slice(0, SHOWN).map(({ Stack, Address, State, Commit, Release, Error, Drift }) =>
+    h(
+      "tr",
+      {},
+      h("td.breaks", {}, harmless(Stack), Error && h("div.bad", {}, harmless(Error))),
+      h("td.breaks.faint.optional", {}, harmless(Address)),
+      h("td", {}, Commit.slice(0, SHORT_COMMIT)),
+      h("td.number.optional", {}, Release > 0 ? String(Release) : "–"),
+      h("td.breaks", {}, badge(State, SOURCE_TONES[State] ?? "busy"), Drift.length > 0 && h("div.warn", {}, `drift: ${harmless(Drift.join(", "))}`)),
+    ),
+  );
+  return rows.length > 0 && panel("Sources", table(["Stack", "Address.optional", "Commit", "Release.number.optional", "State"], rows), rest(sources));
 }

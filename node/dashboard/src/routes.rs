@@ -5,7 +5,7 @@
 //! | request | Engine API |
 //! |---|---|
 //! | `GET /api/picture` | `GET /wsw/picture` |
-//! | `GET /api/problems`, `/volumes`, `/routes`, `/releases` | the same below `/wsw` |
+//! | `GET /api/problems`, `/volumes`, `/routes`, `/releases`, `/sources` | the same below `/wsw` |
 //! | `GET /api/backups` | `GET /wsw/swarm/backups` |
 //! | `GET /api/events?since=TIME` | `GET /events` up to now, for objects of the cluster |
 //! | `GET /api/usage?service=ID`, `?nodes=ID,ID` | `GET /wsw/usage` |
@@ -55,7 +55,9 @@ pub async fn answer(
     let route = match words[..] {
         _ if method != Method::GET => return Err(NOT_FOUND.into()),
         ["picture"] => "/wsw/picture".to_owned(),
-        [list @ ("problems" | "volumes" | "routes" | "releases")] => format!("/wsw/{list}"),
+        [list @ ("problems" | "volumes" | "routes" | "releases" | "sources")] => {
+            format!("/wsw/{list}")
+        }
         ["backups"] => "/wsw/swarm/backups".to_owned(),
         ["events"] => events(query)?,
         ["usage"] if is_selection(query) => format!("/wsw/usage?{query}"),

@@ -220,7 +220,7 @@ async function useSmallCluster(mock, address) {
   assert.equal(tab.url(), address, "the token leaves the address");
   await tab.getByText("No problems.").waitFor();
   await tab.getByText("leader").waitFor();
-  for (const text of ["no backup", "60 days left", "Receivers: phone", "shop: release 1 is complete"]) {
+  for (const text of ["no backup", "60 days left", "Receivers: phone", "shop: release 1 is complete", "0123456", "drift:"]) {
     await tab.getByText(text).waitFor();
   }
   await look(tab, "small");

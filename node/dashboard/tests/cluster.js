@@ -109,6 +109,7 @@ export function answers(text) {
       { Name: "shop_db", Node: text, Status: "ready", Size: 2e9, Services: ["web"], Backup: backup, Stray: false },
       { Name: "uploads", Node: "node-2", Status: "ready", Size: -1, Services: [], Backup: { ...backup, Last: null, Plan: "" }, Stray: false },
     ],
+    sources: [{ Stack: "shop", Address: text, State: "failed", Commit: "0123456789", Release: 0, Error: text, Drift: [text] }],
     backups: { To: "/backups", Backup: backup, Check: backup },
     routes: { Routes: [{ URL: "https://shop.example", Service: "web", Error: "", Certificate: { Issuer: text, NotAfter: inTwoMonths, Error: "" } }] },
   };
