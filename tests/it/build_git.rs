@@ -1,70 +1,9 @@
 //! Git repositories as contexts of builds and as sources of `ADD`.
 
 use crate::harness::containers::{INFINITE, infinite};
-use crate::harness::{
-    self, Node, Prerequisite, Root, free_tcp_port, newest_docker, require, run, until,
-};
-use std::net::TcpStream;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-
-/// Runs git without the user's settings and returns its output.
-fn git(directory: &Path, words: &[&str]) -> String {
-    let mut command = Command::new("git");
-    command
-        .args([
-            "-c",
-            "user.name=tester",
-            "-c",
-            "user.email=tester@example.org",
-        ])
-        .args(words)
-        .current_dir(directory)
-        .env("HOME", directory)
-        .env("GIT_CONFIG_NOSYSTEM", "1");
-    run(&mut command).ok().trim().to_owned()
-}
-
-/// Server for git's own protocol on a loopback port, with the repository `site`.
-struct GitServer {
-    child: Child,
-    port: u16,
-}
-
-impl GitServer {
-    /// `directory` has the repository.
-    fn start(directory: &Path) -> Self {
-        // The command `git daemon` would leave a process behind when it is killed.
-        let programs = PathBuf::from(git(directory, &["--exec-path"]));
-        let port = free_tcp_port();
-        let child = Command::new(programs.join("git-daemon"))
-            .args(["--export-all", "--listen=127.0.0.1"])
-            .arg(format!("--port={port}"))
-            .arg(format!("--base-path={}", directory.display()))
-            .env("HOME", directory)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .spawn()
-            .expect("git is installed: run scripts/setup");
-        let server = Self { child, port };
-        until("the git server to listen", || {
-            let connected = TcpStream::connect(("127.0.0.1", port));
-            connected.map(drop).map_err(|error| error.to_string())
-        });
-        server
-    }
-
-    fn url(&self, part: &str) -> String {
-        format!("git://127.0.0.1:{}/site{part}", self.port)
-    }
-}
-
-impl Drop for GitServer {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
+use crate::harness::git::{GitServer, git};
+use crate::harness::{self, Node, Prerequisite, Root, newest_docker, require, run};
+use std::path::Path;
 
 /// Creates a repository with the tag `v1` and a later commit on `main`. Returns the id of the first.
 fn create_repository(directory: &Path) -> String {

@@ -21,12 +21,18 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 31] = [
+const PARSED_ONLY: [(&str, &str); 34] = [
     ("--api-port", "needs a fixed port; `strict/access` runs it"),
     ("wsw stack grant", "would bind the stack of other pages"),
     ("wsw user ", "follows those"),
     ("wsw context import", "follows those"),
     ("--context prod", "follows those"),
+    (
+        "wsw source ",
+        "needs the reader's repository; `strict/sources.rs` runs it",
+    ),
+    ("create shop_git", "needs the reader's token"),
+    ("create shop_env", "needs the reader's variables"),
     ("--audit-driver", "would send to other machines"),
     (
         "/var/lib/docker/",

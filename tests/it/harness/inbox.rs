@@ -84,6 +84,10 @@ impl Inbox {
         Self { addr, state }
     }
 
+    pub const fn addr(&self) -> SocketAddr {
+        self.addr
+    }
+
     /// Stores an address with a token as a secret, whose name is its path.
     pub fn address(&self, manager: &Node, name: &str) {
         let url = format!("http://{}/{name}/sesame\n", self.addr);

@@ -19,6 +19,8 @@ mod dns_server;
 pub mod dockerd;
 mod emulation;
 pub mod gateway;
+pub mod git;
+pub mod gitea;
 mod guests;
 mod home;
 mod http;
@@ -112,9 +114,12 @@ pub fn conda_program(name: &str) -> std::path::PathBuf {
 
 /// Prerequisite of tests with [`conda_program`], which `scripts/setup` fetches only with micromamba.
 pub fn has_conda_programs() -> Prerequisite<'static> {
-    let client = conda_program("docker");
-    match client.exists() || wsw_test_support::prerequisites::is_installed("micromamba") {
-        true => Prerequisite::Path(client, "run scripts/setup"),
+    of_conda(conda_program("docker"))
+}
+
+fn of_conda(program: std::path::PathBuf) -> Prerequisite<'static> {
+    match program.exists() || wsw_test_support::prerequisites::is_installed("micromamba") {
+        true => Prerequisite::Path(program, "run scripts/setup"),
         false => Prerequisite::Feature("micromamba", false),
     }
 }

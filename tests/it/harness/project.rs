@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Settings that shorten a release; a service gets them by `deploy: *fast`.
-const FAST: &str = "x-fast: &fast {update_config: {monitor: 200ms}, rollback_config: {monitor: 200ms}, restart_policy: {delay: 100ms}}\n";
+pub const FAST: &str = "x-fast: &fast {update_config: {monitor: 200ms}, rollback_config: {monitor: 200ms}, restart_policy: {delay: 100ms}}\n";
 
 /// The directory of the project `app`.
 pub struct Project(tempfile::TempDir);

@@ -4,6 +4,8 @@
 //! replace data tells the volume's client, as `restore` does.
 
 use super::operator::{File, NAMES, Operator, PATIENCE, Service, VOLUMES};
+use crate::harness::git::{GitServer, Repository};
+use crate::harness::project::FAST;
 use crate::harness::{WAIT_TIMEOUT, until};
 use std::time::Duration;
 
@@ -11,7 +13,8 @@ use std::time::Duration;
 pub type Command = (usize, fn(&mut Operator));
 
 pub const COMMANDS: &[Command] = &[
-    (6, rename),
+    (5, rename),
+    (1, from_source),
     (3, new_version),
     (3, failing_version),
     (2, other_replicas),
@@ -24,7 +27,8 @@ pub const COMMANDS: &[Command] = &[
     (1, |it| on_service(it, "start -d")),
     (2, |it| on_service(it, "restart -d")),
     (2, |it| on_service(it, "rm")),
-    (4, scale),
+    (3, scale),
+    (1, in_stages),
     (5, prune),
     (3, drain),
     (4, move_volume),
@@ -34,7 +38,8 @@ pub const COMMANDS: &[Command] = &[
     (2, back_up_swarm),
     (2, restore_swarm),
     (2, other_mode),
-    (3, other_network),
+    (2, other_network),
+    (1, follow_tag),
     (1, other_secret),
     (2, run_once),
     (2, export_and_import),
@@ -121,6 +126,46 @@ fn withdraw_grant(it: &mut Operator) {
             run => Err(run.err),
         }
     });
+}
+
+/// Deploys another name or version from a repository. The source ends at any step.
+fn from_source(it: &mut Operator) {
+    let step = it.dice.below(2) as u16;
+    it.file = edited(it, |service| {
+        (service.version, service.name) = (service.version + 1, (service.name + step) % NAMES);
+    });
+    let (repository, patience) = (Repository::new(), patience(it));
+    repository.commit(&[("compose.yaml", &format!("{FAST}{}", it.file.text()))]);
+    let server = GitServer::start(repository.directory());
+    it.type_on(0, &format!("source add app {}", server.url("")), patience);
+    let next = ["sync -d app", "pause app", "logs app", "ls"][it.dice.below(4)];
+    it.wsw(&format!("source {next}"));
+    until("the end of the source", || match it.wsw("source rm app") {
+        run if run.code == 0 || run.err.contains("has no source") => Ok(()),
+        run => Err(run.err),
+    });
+}
+
+/// The next commands find the update in its hold, unless it is promoted.
+fn in_stages(it: &mut Operator) {
+    let (service, labels) = (
+        service(it),
+        "--label-add wsw.update.stages=1 --label-add wsw.update.hold=10s",
+    );
+    it.wsw(&format!("service update -d --force {labels} {service}"));
+    it.look();
+    if it.dice.below(2) == 0 {
+        it.wsw(&format!("service promote {service}"));
+    }
+}
+
+/// The images have no registry, so nothing may replace them.
+fn follow_tag(it: &mut Operator) {
+    let service = service(it);
+    it.wsw(&format!(
+        "service update -d --label-add wsw.follow=@daily {service}"
+    ));
+    assert_ne!(it.wsw(&format!("service refresh {service}")).code, 0);
 }
 
 fn run_once(it: &mut Operator) {

@@ -48,7 +48,7 @@ pub struct File {
 }
 
 impl File {
-    fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let service = |role: &str, it: Service, keys: &str| {
             let (name, version) = (it.name, it.version);
             format!(
