@@ -18,7 +18,7 @@ License: Apache-2.0
 AutoReqProv: no
 Conflicts: %{other_name}
 Requires: glibc >= %{glibc}, systemd
-Recommends: (containerd or containerd.io), (crun or runc), nftables, iproute, ca-certificates, restic
+Recommends: (containerd or containerd.io), (crun or runc), nftables, iproute, ca-certificates, restic, git-core, openssh-clients
 
 %description
 %{own_description}
