@@ -24,7 +24,7 @@ const HISTORY: u64 = 5_000;
 /// Errors among the last 16 requests of the old version that mean an outage of something else.
 const OUTAGE: u32 = 8;
 
-/// An update, or one stage of it, that is judged by its requests.
+/// An update that is judged by its requests.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Judged {
     /// Versions of the template.

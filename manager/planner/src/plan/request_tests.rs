@@ -121,6 +121,35 @@ fn update_without_requests_passes_and_says_so() {
 }
 
 #[test]
+fn errors_of_all_stages_add_up() {
+    let mut site = Site::new(&[(UPDATE_STAGES, "1"), (UPDATE_HOLD, "manual")]);
+    let (id, mut counter) = (site.id, Counter::default());
+    site.visit(&mut counter, [0, 0]);
+    set_image(&mut site.world, id, "new");
+    pass(&mut site.world, 10);
+    site.rate = 0;
+    let mut fail = |site: &mut Site| {
+        site.visit(&mut counter, [0, 0]);
+        let new = site.world.store.service(&id).unwrap().template;
+        (0..3).for_each(|_| counter.add(new, true, String::new));
+        site.visit(&mut counter, [0, 0]);
+        pass(&mut site.world, 10);
+    };
+    fail(&mut site);
+    assert!(
+        site.message()
+            .ends_with("fails more requests than the old one"),
+        "{}",
+        site.message()
+    );
+    site.world
+        .write(wsw_api::control::Write::PromoteService { id })
+        .unwrap();
+    fail(&mut site);
+    assert!(site.is_rolled_back(), "{}", site.message());
+}
+
+#[test]
 fn dead_database_fails_no_update() {
     for outage in [0..600, 0..20, 10..30, 10..600, 55..70] {
         let mut site = Site::new(&CANARY);

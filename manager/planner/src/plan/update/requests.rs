@@ -29,6 +29,8 @@ const REPORT_PERIOD: Nanos = 5 * SECOND;
 const CHECK_INTERVAL: Nanos = SECOND;
 /// Kinds of failed requests that a message names.
 const NAMED_FAILURES: usize = 3;
+const SUSPECT: &str = "; the new version fails more requests than the old one";
+const REFUSES: &str = "; a new task does not take requests yet";
 
 /// The last reports of all gateways. A clone shares the memory of the original.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,17 +55,17 @@ pub(super) fn tolerance(view: &Store, spec: &ServiceSpec) -> Option<f64> {
 
 /// Returns what the gateways count for a service now.
 pub(crate) fn judged(view: &Store, service: &Service) -> Option<Judged> {
-    let (stage, status) = (service.stage()?, service.update_status.as_ref()?);
+    let status = service.stage().and(service.update_status.as_ref())?;
     tolerance(view, &service.spec)?;
     (status.state == UpdateState::Updating).then(|| Judged {
         new: service.template,
         old: service.previous_template.unwrap_or_default(),
-        since: stage.since,
+        since: status.started_at,
     })
 }
 
 impl Reports {
-    /// Stores a report, unless it is about an earlier update or stage. True if it may fail the update.
+    /// Stores a report, unless it is about an earlier update. True if it may change the update's status.
     pub(crate) fn add(
         &mut self,
         view: &Store,
@@ -82,7 +84,10 @@ impl Reports {
             };
         }
         let has_errors = report.new.errors > 0;
-        let is_alarming = has_errors || report.refused_for >= Some(LISTEN_TIMEOUT);
+        let has_refused = |it: &(Time, Arc<Requests>)| it.1.refused_for.is_some();
+        let is_alarming = has_errors
+            || report.refused_for.is_some()
+            || update.nodes.get(&node).is_some_and(has_refused);
         update.first_error = update.first_error.or(has_errors.then_some(now));
         report.failures.truncate(MAX_FAILURES);
         update.nodes.insert(node, (now, Arc::new(report)));
@@ -122,8 +127,10 @@ impl Update {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Evidence {
     Failed(String),
-    /// The update or its stage must not end yet.
-    Undecided,
+    /// The update or its stage must not end yet, for this reason.
+    Undecided(&'static str),
+    /// The new version fails more requests than the old one, but too few to be sure. With the numbers.
+    Suspect(String),
     /// With the numbers; none if the update is not judged.
     Passed(Option<String>),
 }
@@ -158,18 +165,17 @@ impl Evidence {
             ));
         }
         let is_recent = |at: Option<Time>, period| at.is_some_and(|at| now.since(at) < period);
-        let is_doubtful = is_recent(update.and_then(|it| it.first_error), DOUBT_PERIOD)
-            && share(new) > share(old) + tolerance;
-        let is_inherited = reports.since > Some(judged.since);
-        if is_doubtful
-            || sum.refused_for.is_some()
-            || (is_inherited && is_recent(reports.since, REPORT_PERIOD))
-        {
-            return Self::Undecided;
+        let is_suspect = share(new) > share(old) + tolerance;
+        let first_error = update.and_then(|it| it.first_error);
+        let doubted_since = first_error.max(service.stage().map(|stage| stage.since));
+        if sum.refused_for.is_some() {
+            return Self::Undecided(REFUSES);
+        } else if is_suspect && is_recent(doubted_since, DOUBT_PERIOD) {
+            return Self::Undecided(SUSPECT);
+        } else if reports.since > Some(judged.since) && is_recent(reports.since, REPORT_PERIOD) {
+            return Self::Undecided("");
         }
         let Tally { requests, errors } = new;
-        let is_later = service.stage().is_some_and(|stage| stage.number > 0);
-        let place = if is_later { "in its last stage, " } else { "" };
         let numbers = match requests {
             _ if sum.has_outage => "not judged, because the old version failed requests too".into(),
             0 => "no requests were counted".into(),
@@ -178,12 +184,24 @@ impl Evidence {
             ),
             _ => format!("{errors} of {requests} requests failed"),
         };
-        Self::Passed(Some(format!("{place}{numbers}")))
+        match is_suspect {
+            true => Self::Suspect(numbers),
+            false => Self::Passed(Some(numbers)),
+        }
+    }
+
+    /// Returns what the message of an update in progress says. It has no numbers, which would be a write each second.
+    pub(super) const fn remark(&self) -> &'static str {
+        match self {
+            Self::Undecided(reason) => reason,
+            Self::Failed(_) | Self::Suspect(_) => SUSPECT,
+            Self::Passed(_) => "",
+        }
     }
 
     /// True if the update may go on. Otherwise it is checked again soon.
     pub(super) fn permits(&self, work: &mut Work<'_>) -> bool {
-        let is_undecided = *self == Self::Undecided;
+        let is_undecided = matches!(self, Self::Undecided(_));
         if is_undecided {
             work.wake_at(work.now.after(CHECK_INTERVAL));
         }

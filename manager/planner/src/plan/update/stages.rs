@@ -22,8 +22,6 @@ use wsw_api::stages::{Extent, Stages};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::Time;
 
-/// Precedes the stage in the message of an update.
-pub(super) const STAGE: &str = "; stage ";
 /// Follows a stage that has nothing left to replace, and cannot begin its hold.
 pub(crate) const STALLED: &str = " has no new task that runs on a node that answers";
 
@@ -255,7 +253,7 @@ impl Staging {
                 format!(" is held for {}", hold.map_or("1m", String::as_str))
             }
         };
-        format!("{STAGE}{number} of {count} ({extent}){state}")
+        format!("; stage {number} of {count} ({extent}){state}")
     }
 }
 

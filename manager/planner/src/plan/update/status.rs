@@ -90,10 +90,9 @@ impl Rollout {
             let has_news = self.room.obstacle.is_some()
                 || self.hold.is_some()
                 || status.message.starts_with(HELD)
-                || self.staging.is_some()
-                || status.message.contains(stages::STAGE);
+                || progress.is_some_and(|it| it.stage.is_some());
             let message = if has_news && !self.is_rollback {
-                self.message(&format!("update in progress{place}"))
+                self.message(&format!("update in progress{place}{}", evidence.remark()))
             } else {
                 status.message.clone()
             };
@@ -116,8 +115,10 @@ impl Rollout {
                 (UpdateState::RollbackCompleted, "rollback completed", cause)
             }
             Evidence::Passed(numbers) => (UpdateState::Completed, "update completed", numbers),
-            Evidence::Failed(cause) => (UpdateState::Completed, "update completed", Some(cause)),
-            Evidence::Undecided => (UpdateState::Completed, "update completed", None),
+            Evidence::Failed(cause) | Evidence::Suspect(cause) => {
+                (UpdateState::Completed, "update completed", Some(cause))
+            }
+            Evidence::Undecided(_) => (UpdateState::Completed, "update completed", None),
         };
         (
             state,
