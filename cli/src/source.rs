@@ -35,7 +35,7 @@ const SETTINGS: &[Flag] = &[
     ),
     Flag::list(
         "file",
-        "Compose file in the repository (default: compose.yaml)",
+        "Compose file in the repository (default: those that wsw deploy finds)",
     )
     .short('f'),
     Flag::duration(
@@ -353,7 +353,12 @@ async fn wait(session: &Session, matches: &Matches) -> Result<(), Error> {
                 "Commit {commit} is not deployed; see wsw source logs {stack}. Push a correction, or run wsw source sync {stack}"
             ),
             state => {
-                display.show(Line::action(stack, state.as_str().to_owned()))?;
+                let reason = if error.is_empty() {
+                    error
+                } else {
+                    format!("; {error}")
+                };
+                display.show(Line::action(stack, format!("{}{reason}", state.as_str())))?;
                 tokio::time::sleep(POLL_INTERVAL).await;
                 continue;
             }

@@ -94,6 +94,7 @@ async fn deploy(
     let project = project::load(project::Options {
         directory: here.clone(),
         environment: variables.unwrap_or_else(compose::environment),
+        is_checkout: source.is_some(),
         files: matches.list("file"),
         env_files: matches.list("env-file"),
         name: matches.text_or("project-name", ""),

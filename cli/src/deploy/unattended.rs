@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use wsw_api::source::{Deployment, TRY_AGAIN};
-use wsw_engine_types::release::{Fate, ReleasePlan};
+use wsw_engine_types::release::{Action, Fate, ReleasePlan};
 
 use crate::{
     Session,
@@ -56,14 +56,18 @@ pub(super) fn check_project(
     }
 }
 
-/// Refuses a plan that looks like a renamed volume.
+/// Refuses a plan that looks like a renamed or forgotten volume. A service that is removed may leave its own.
 pub(super) fn check_data(stack: &str, plan: &ReleasePlan) -> Result<(), Error> {
     let is_new = |fate: &Fate| matches!(fate, Fate::New | Fate::Other(_));
     let has = |is_meant: &dyn Fn(&Fate) -> bool| plan.data.iter().any(|it| is_meant(&it.fate));
+    let removes =
+        (plan.changes.iter()).any(|it| it.kind == "service" && it.action == Action::Remove);
     match super::plan::data_warning(stack, plan) {
-        Some(warning) if has(&is_new) && has(&|fate| *fate == Fate::Left) => Err(Error::Plain(
-            format!("{warning}. If that is meant, run wsw source sync --force {stack}"),
-        )),
+        Some(warning) if has(&|fate| *fate == Fate::Left) && (has(&is_new) || !removes) => {
+            Err(Error::Plain(format!(
+                "{warning}. If that is meant, run wsw source sync --force {stack}"
+            )))
+        }
         _ => Ok(()),
     }
 }

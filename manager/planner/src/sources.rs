@@ -63,3 +63,16 @@ fn differs(wanted: &ServiceSpec, current: &ServiceSpec) -> bool {
     }
     !release::difference(&wanted, current).is_empty()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delays_grow_up_to_ten_minutes() {
+        let mut source = Source::default();
+        source.settings.interval = MINUTE;
+        let delays = [0, 1, 2, 3, 10, u32::MAX].map(|failures| delay(&source, failures) / SECOND);
+        assert_eq!(delays, [60, 2, 4, 8, 600, 600]);
+    }
+}

@@ -31,8 +31,13 @@ pub enum Needs<'a> {
     Connections,
     /// Create, write and remove files there.
     Directory(&'a Path),
-    /// Read these files, and connect to the Unix sockets in a directory. This one fails without Landlock.
-    Project { files: &'a Path, sockets: &'a Path },
+    /// Read these files, connect to the Unix sockets in a directory, and keep temporary files in another.
+    /// This one fails without Landlock.
+    Project {
+        files: &'a Path,
+        sockets: &'a Path,
+        scratch: &'a Path,
+    },
 }
 
 /// Confines the calling thread, which is the last one, and the process.
@@ -62,7 +67,12 @@ pub fn thread(user: Option<User>, needs: Needs<'_>) -> io::Result<bool> {
     let allowed = match needs {
         Needs::Connections => Vec::new(),
         Needs::Directory(path) => vec![PathBeneath::new(File::open(path)?, writes)],
-        Needs::Project { files, sockets } => vec![
+        Needs::Project {
+            files,
+            sockets,
+            scratch,
+        } => vec![
+            PathBeneath::new(File::open(scratch)?, writes | AccessFs::ReadFile),
             PathBeneath::new(File::open(files)?, AccessFs::ReadFile | AccessFs::ReadDir),
             // Earlier kernels do not restrict sockets, and a rule needs a right that they know.
             PathBeneath::new(

@@ -79,7 +79,7 @@ volumes: {{data: {{labels: {{wsw.volume.backup.to: {to}, wsw.volume.backup.secre
     assert!(refresh("told").ok().contains("which is new"));
     assert!(refresh("young").ok().contains("too young"));
     site.problem("app_told", "new image");
-    refresh("db").ok();
+    assert!(refresh("db").ok().contains("which is new"));
     site.wait_release("2 complete");
     assert_eq!(digests(), [&*second, &first, &first]);
     assert_eq!(
@@ -93,7 +93,7 @@ volumes: {{data: {{labels: {{wsw.volume.backup.to: {to}, wsw.volume.backup.secre
     push(&registry, kind, 3);
     refresh("db").ok();
     site.wait_release("3 rolled back");
-    assert!(refresh("db").ok().contains("released before"));
+    assert!(refresh("db").ok().contains("is not released again"));
     assert_eq!(digests()[0], second);
 
     let busy = Inbox::start();

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 for_each_kind!(
     push_to_gitea_becomes_a_release,
-    bad_commits_and_changes_by_hand_lose_nothing
+    bad_commits_and_changes_by_hand_lose_nothing,
+    commits_keep_data_and_wait_for_a_hold
 );
 
 pub const PAGE: &str = "http://shop.test/file/page";
@@ -240,4 +241,59 @@ fn bad_commits_and_changes_by_hand_lose_nothing(kind: Kind) {
     assert_eq!(site.wait_source(&last, "current")["Drift"], json!([]));
     site.line("source rm app").ok();
     wait_page(&site, "three");
+}
+
+fn commits_keep_data_and_wait_for_a_hold(kind: Kind) {
+    require!(Program("git"));
+    let (site, repository) = (Site::of(1, kind), Repository::new());
+    let server = GitServer::start(repository.directory());
+    kind.load(&site.cluster);
+    let commit = |volume: &str, labels: &str| {
+        let keys = kind
+            .server("page")
+            .replace("['./page", &format!("[{volume}'${{PWD}}/page"))
+            .replace(":ro", "");
+        let web = format!("{keys}, env_file: .env, labels: {{{ROUTE}, {labels}}}, deploy: *fast");
+        let compose = format!("{FAST}services: {{web: {{{web}}}}}\nvolumes: {{rows: , row: }}");
+        repository.commit(&[("compose.yaml", &compose), ("page", "filled")])
+    };
+    commit("rows:/data, ", "");
+    grant(&site);
+    store(&site, "secret", "variables", "WORD=one");
+    site.line(&format!(
+        "source add --env-secret variables app {}",
+        server.url("")
+    ))
+    .ok();
+    wait_page(&site, "filled");
+    assert!(
+        site.line("service inspect app_web")
+            .ok()
+            .contains("WORD=one")
+    );
+    assert!(
+        site.line("secret rm variables")
+            .failed()
+            .contains("in use by the source")
+    );
+
+    for volume in ["row:/data, ", ""] {
+        commit(volume, "");
+        let refused = site.line("source sync app").failed();
+        assert!(
+            refused.contains("left behind with its files: volume rows"),
+            "{refused}"
+        );
+    }
+    site.line("source sync --force app").ok();
+
+    commit("", "wsw.update.stages: 1, wsw.update.hold: manual");
+    store(&site, "secret", "variables", "WORD=two");
+    site.line("source sync -d app").ok();
+    let error = || site.source()["Error"].to_string();
+    until_value("the hold", error, |it| it.contains("newer commits wait"));
+    let last = commit("", "");
+    site.line("source sync -d app").ok();
+    site.line("stack rollback app").ok();
+    site.wait_source(&last, "current");
 }

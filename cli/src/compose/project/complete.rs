@@ -158,9 +158,14 @@ fn service(service: &mut Value, variables: &Variables) -> Result<(), String> {
     // The files may use the service's own variables.
     let own = entries(&service["environment"])
         .filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned())));
-    let mut values = own.collect();
+    let mut values: BTreeMap<String, String> = own.collect();
     for file in items(&take(service, "env_file")) {
         let path = Path::new(file["path"].as_str().unwrap_or_default());
+        let stand_in = variables.dot_env.as_ref().filter(|it| !it.is_empty());
+        if let Some(all) = stand_in.filter(|_| path.ends_with(".env") && !path.exists()) {
+            values.extend(all.clone());
+            continue;
+        }
         match file["format"].as_str() {
             _ if file["required"] == false && !path.exists() => {}
             None => dotenv::read(path, variables, &mut values)?,

@@ -49,6 +49,8 @@ pub struct Options<'a> {
     /// Current directory.
     pub directory: PathBuf,
     pub environment: BTreeMap<String, String>,
+    /// The project is the checkout of a source. Its environment then stands for a missing `.env`.
+    pub is_checkout: bool,
     pub files: &'a [String],
     pub env_files: &'a [String],
     pub name: &'a str,
@@ -72,9 +74,15 @@ pub struct Project {
 pub fn load(options: Options<'_>) -> Result<Project, String> {
     let here = &options.directory;
     let mut environment = options.environment.clone();
-    // As Compose does, for shells that lack it.
-    (environment.entry("PWD".into())).or_insert_with(|| here.to_string_lossy().into_owned());
+    // As Compose does, for shells that lack it. A checkout does not last, so there `${PWD}/data` is `./data`.
+    let current = if options.is_checkout {
+        ".".into()
+    } else {
+        here.to_string_lossy()
+    };
+    (environment.entry("PWD".into())).or_insert_with(|| current.into_owned());
     let mut variables = Variables::new(environment);
+    variables.dot_env = options.is_checkout.then(|| options.environment.clone());
     let env_files: Vec<PathBuf> = options
         .env_files
         .iter()
@@ -117,8 +125,7 @@ pub fn load(options: Options<'_>) -> Result<Project, String> {
 /// Reads variables in the form of `.env`.
 pub fn variables_of(content: &[u8]) -> Result<BTreeMap<String, String>, String> {
     let text = crate::text_file::decode(content.to_vec()).map_err(|why| why.to_string())?;
-    // The checkout does not last, so `${PWD}/data` has to mean `./data`.
-    let mut all = BTreeMap::from([("PWD".to_owned(), ".".to_owned())]);
+    let mut all = BTreeMap::new();
     dotenv::parse(&text.replace("\r\n", "\n"), &Variables::default(), &mut all).map(|()| all)
 }
 

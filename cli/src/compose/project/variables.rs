@@ -21,6 +21,8 @@ const INVALID: &str = "invalid interpolation format; write $$ for a dollar sign"
 #[derive(Clone, Default)]
 pub(super) struct Variables {
     pub values: BTreeMap<String, String>,
+    /// Content of an `env_file` that has the name `.env`, and is missing.
+    pub dot_env: Option<BTreeMap<String, String>>,
     /// Variables that were used without a value or a default.
     unset: Rc<RefCell<BTreeSet<String>>>,
 }

@@ -123,6 +123,7 @@ pub(super) fn remove(view: &Store, id: &PayloadId) -> Result<Decision> {
         return Err(invalid(reason));
     }
     super::alerts::check_unused(view, find(view, id)?)?;
+    super::sources::check_unused(view, find(view, id)?)?;
     super::swarm_backups::check_unused(view, find(view, id)?)?;
     super::release::check_unused(view, find(view, id)?)?;
     super::service_volumes::check_unused(view, find(view, id)?)?;

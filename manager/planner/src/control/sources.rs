@@ -11,7 +11,7 @@ use wsw_api::entry::{Change, Outcome as Answer};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::{SourceId, UserId};
-use wsw_api::payload::PayloadKind;
+use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::release::State;
 use wsw_api::source::{Attempt, Outcome, Request, Settings, Source, SourceWrite};
 use wsw_api::time::{SECOND, Time};
@@ -164,6 +164,19 @@ fn check(view: &Store, stack: &str, settings: &Settings) -> Result<()> {
         found.map_err(|why| Error::invalid(format!("{flag}: {why}")))?;
     }
     Ok(())
+}
+
+/// Refuses the removal of a source's secret.
+pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
+    let (name, is_secret) = (payload.name(), payload.kind == PayloadKind::Secret);
+    let mut sources = view.sources().filter(|_| is_secret);
+    match sources.find(|it| it.settings.secrets().any(|(_, own)| own == name)) {
+        Some(source) => Err(Error::invalid(format!(
+            "secret '{name}' is in use by the source of stack {}",
+            source.stack
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Returns the content of a secret for a source. Another stack's users must not choose what it deploys.

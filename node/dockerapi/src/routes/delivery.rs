@@ -40,9 +40,16 @@ pub async fn image(call: Call) -> Answer {
     let own = view.followed(&service.id).cloned().unwrap_or_default();
     let status = match new_image(&service, &own, &follow) {
         None if own.found.is_none() => "has not been looked up yet".to_owned(),
+        None if own
+            .found
+            .as_ref()
+            .is_some_and(|it| it.0 != own.known && it.0 == own.tried) =>
+        {
+            format!("is {}, which is new; its release has begun", own.tried)
+        }
         None => "is the image that the service has".to_owned(),
         Some((digest, _)) if digest == own.tried => {
-            format!("is {digest}, which was released before")
+            format!("is {digest}, which was rolled back or replaced, and is not released again")
         }
         Some((digest, from)) if from > call.backend.now() => {
             format!("is {digest}, which is too young until {}", rfc3339(from))

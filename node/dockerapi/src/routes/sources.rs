@@ -61,9 +61,27 @@ fn state(view: &Store, source: &Source) -> (SourceState, String) {
     match &source.error {
         _ if source.is_paused => (SourceState::Paused, error),
         Some(why) if !is_busy => (SourceState::Retrying, why.clone()),
-        None if source.request.is_some() => (SourceState::Waiting, String::new()),
+        None if source.request.is_some() => (SourceState::Waiting, hold(view, source)),
+        _ if error.is_empty() => (state, hold(view, source)),
         _ => (state, error),
     }
+}
+
+/// Says so if the stack's release is in a hold, which keeps newer commits waiting.
+fn hold(view: &Store, source: &Source) -> String {
+    let stack = source.stack.as_str();
+    let release = view
+        .last_release(stack)
+        .filter(|it| it.head.state.is_in_progress());
+    let names = release.into_iter().flat_map(|it| it.parts.keys());
+    let mut services = names.filter_map(|name| view.service_by_name(name));
+    let held = services.find(|it| it.stage().is_some_and(|stage| stage.held_since.is_some()));
+    let text = |name| {
+        format!(
+            "newer commits wait for the hold of {name}; to end it, run wsw service promote {name} or wsw stack rollback {stack}"
+        )
+    };
+    held.map(|it| text(it.name())).unwrap_or_default()
 }
 
 fn summary(call: &Call, view: &Store, source: &Source) -> SourceSummary {

@@ -67,9 +67,11 @@ impl Remote {
 
 /// Files of a commit. They are removed when this is dropped.
 pub(super) struct Checkout {
-    /// Has nothing but `top`.
+    /// Has nothing but the next two.
     private: PathBuf,
     pub top: PathBuf,
+    /// For temporary files of `wsw deploy`.
+    pub scratch: PathBuf,
     /// The directory that the address names.
     pub project: PathBuf,
 }
@@ -86,14 +88,17 @@ impl Checkout {
         let private = parent.join(source.id.to_string());
         let mut own = Self {
             top: private.join(&source.stack),
+            scratch: private.join(".tmp"),
             project: PathBuf::new(),
             private,
         };
         let unavailable = |error: &dyn std::fmt::Display| Outcome::Postponed(error.to_string());
         files::directory(&parent, 0o711).map_err(|it| unavailable(&it))?;
         files::directory(&own.private, 0o710).map_err(|it| unavailable(&it))?;
-        let group = node.runtime.source_user().map(|user| user.gid);
-        chown(&own.private, None, group).map_err(|it| unavailable(&it))?;
+        files::directory(&own.scratch, 0o700).map_err(|it| unavailable(&it))?;
+        let user = node.runtime.source_user();
+        chown(&own.private, None, user.map(|it| it.gid)).map_err(|it| unavailable(&it))?;
+        chown(&own.scratch, user.map(|it| it.uid), None).map_err(|it| unavailable(&it))?;
         let limit = source.settings.max_size;
         let too_large = || {
             Outcome::Failed(format!(
@@ -114,8 +119,8 @@ impl Checkout {
             return Err(too_large());
         }
         let directory = &remote.repository.directory;
-        own.project =
-            directory_within(&own.top, directory).map_err(|it| Outcome::Failed(it.to_string()))?;
+        own.project = directory_within(&own.top, directory)
+            .map_err(|_| Outcome::Failed(format!("the repository has no directory {directory}")))?;
         Ok(own)
     }
 }

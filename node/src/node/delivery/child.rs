@@ -1,7 +1,7 @@
 //! The process that runs `wsw deploy` for a source.
 //!
-//! Invariants: it reads no file outside of the checkout, writes none, and opens no TCP connection. Its only way
-//! out is a socket on which it is the attempt's user. Without Landlock it does not run.
+//! Invariants: it reads no file outside of the checkout, writes only temporary ones, and opens no TCP connection.
+//! Its only way out is a socket on which it is the attempt's user. Without Landlock it does not run.
 
 use super::checkout::{Checkout, DIRECTORY};
 use super::log::Log;
@@ -31,9 +31,9 @@ const NICENESS: i32 = 10;
 /// Beginnings of the lines on its standard error that are not the cause of a failure.
 const ASIDES: [&str; 3] = ["WARNING: ", "  | ", "Nothing was deployed."];
 
-/// Confines this process. The arguments are the checkout, the directory of the socket, and any `UID:GID`.
+/// Confines this process. The arguments are the directories of [`Needs::Project`], and any `UID:GID`.
 pub fn confine(arguments: &[String]) -> io::Result<()> {
-    let [checkout, sockets, user @ ..] = arguments else {
+    let [files, sockets, scratch, user @ ..] = arguments else {
         return Err(io::ErrorKind::InvalidInput.into());
     };
     let user = user
@@ -43,8 +43,15 @@ pub fn confine(arguments: &[String]) -> io::Result<()> {
     let _ = rustix::process::setpriority_process(None, NICENESS);
     // A project that takes all memory must not cost the daemon. A rootless daemon may have no such file.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
-    let (files, sockets) = (Path::new(checkout), Path::new(sockets));
-    confine::process(user.transpose()?, Needs::Project { files, sockets })
+    let [files, sockets, scratch] = [files, sockets, scratch].map(Path::new);
+    confine::process(
+        user.transpose()?,
+        Needs::Project {
+            files,
+            sockets,
+            scratch,
+        },
+    )
 }
 
 pub(super) struct Prepared {
@@ -131,7 +138,8 @@ pub(super) async fn run(
     let (socket, listener) = Socket::bind(&sockets, account).map_err(failed)?;
     (deployment.arguments).insert(0, format!("--host=unix://{}", socket.0.display()));
     command
-        .args([&checkout.top, &sockets])
+        .args([&checkout.top, &sockets, &checkout.scratch])
+        .env("TMPDIR", &checkout.scratch)
         .args(account.map(|User { uid, gid }| format!("{uid}:{gid}")))
         .current_dir(&checkout.project)
         .stdin(Stdio::piped())
@@ -145,6 +153,7 @@ pub(super) async fn run(
     let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
     let server = wsw_dockerapi::serve_source(listener, backend, user, child.id());
     let (log, mut reason) = (parking_lot::Mutex::new(log), String::new());
+    let top = format!("{}/", checkout.top.display());
     let exchange = async {
         tokio::join!(
             child.wait(),
@@ -152,8 +161,8 @@ pub(super) async fn run(
             async { stdin?.write_all(&input).await.ok() },
             each_line(stdout, |line| log.lock().add(Stream::Stdout, line)),
             each_line(stderr, |line| {
-                log.lock().add(Stream::Stderr, line);
-                let text = String::from_utf8_lossy(line);
+                let text = String::from_utf8_lossy(line).replace(&top, "");
+                log.lock().add(Stream::Stderr, text.as_bytes());
                 if !ASIDES.iter().any(|aside| text.starts_with(aside)) {
                     reason = cut(format!("{reason} {}", text.trim()).trim());
                 }
@@ -164,7 +173,6 @@ pub(super) async fn run(
         (status, ..) = exchange => status.map_err(failed)?,
         () = server => return Err(Outcome::Postponed("the socket of wsw deploy has closed".into())),
     };
-    let reason = reason.replace(&format!("{}/", checkout.top.display()), "");
     match status.code() {
         Some(0) => Ok(Outcome::Unchanged),
         Some(code) if code == i32::from(TRY_AGAIN) => Ok(Outcome::Postponed(reason)),

@@ -106,6 +106,9 @@ async fn ask(images: &Images, question: &Question) -> Result<String, String> {
         .look(name, auth)
         .await
         .map_err(|error| error.message)?;
+    if running.is_empty() {
+        return Err("the service's image has no digest to compare with; update it without --no-resolve-image".into());
+    }
     if found.digest != running && !question.is_known {
         images.look(image, auth).await.map_err(|error| {
             format!(
