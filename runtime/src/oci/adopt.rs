@@ -66,17 +66,16 @@ pub(super) async fn adopt(oci: &Arc<Containers>, exited: &BTreeSet<TaskId>) -> V
             tracing::warn!(path = %directory.display(), %error, "cannot remove leftovers of container");
         }
     }
-    let mut with_files = exited.clone();
-    with_files.extend(adopted.iter().map(|task| task.task));
-    sweep(oci, &kept, with_files).await;
+    let own = BTreeSet::from_iter(adopted.iter().map(|task| task.task));
+    oci.groups.sweep().await;
+    forgotten(oci, &own).await;
+    sweep(oci, &kept, exited | &own).await;
     adopted
 }
 
 /// Removes everything that belongs to no known task. `with_files` are the tasks that keep the files
 /// that they wrote: not those of a build whose command had not started.
 async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTreeSet<TaskId>) {
-    oci.groups.sweep().await;
-    forgotten(oci, kept).await;
     let own = oci.clone();
     let kept = kept.clone();
     let done = wsw_archive::files::blocking(move || {
@@ -120,7 +119,8 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
     }
 }
 
-/// Deletes containers that runc knows but that have no bundle: no shim will ever delete them.
+/// Deletes containers that runc knows but that were not adopted: no shim will ever delete them. One whose
+/// creation was interrupted would make the next attempt fail.
 async fn forgotten(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>) {
     let root = oci.tools.states();
     for entry in std::fs::read_dir(&root).into_iter().flatten().flatten() {
