@@ -4,7 +4,9 @@ use crate::harness::containers::{config, system};
 use crate::harness::gateway::{Kind, Site, store};
 use crate::harness::inbox::Inbox;
 use crate::harness::project::Project;
-use crate::harness::{Node, Prerequisite::Program, Registry, for_each_kind, guest, require};
+use crate::harness::{
+    Node, Prerequisite::Program, Registry, for_each_kind, guest, require, until_value,
+};
 use serde_json::json;
 
 for_each_kind!(new_digest_is_released_after_a_backup; long: schedule_asks_by_itself);
@@ -128,7 +130,7 @@ fn schedule_asks_by_itself(kind: Kind) {
     ])
     .ok();
     let second = format!("{name}@{}", push(&registry, kind, 2));
-    crate::harness::until_value("the new image", || image(&site, "web"), |it| *it == second);
+    until_value("the new image", || image(&site, "web"), |it| *it == second);
     push(&registry, kind, 3);
     site.problem("web", "follow failed");
     assert_eq!(image(&site, "web"), second);

@@ -1,13 +1,13 @@
 //! Sources while repositories, registries and leaders fail.
 
 use super::sources::{ROUTE, grant, hint, project, wait_page};
-use crate::harness::gateway::{Kind, Site};
+use crate::harness::gateway::{Kind, Site, plain};
 use crate::harness::git::{GitServer, Repository};
 use crate::harness::inbox::Inbox;
 use crate::harness::project::FAST;
 use crate::harness::{
-    Managers, Net, Node, Prerequisite::Program, Root, containers, free_tcp_port, require, sized,
-    until_value, within,
+    Managers, Net, Node, Prerequisite::Program, Root, WAIT_TIMEOUT, containers, free_tcp_port,
+    require, sized, until_value, within,
 };
 use std::time::{Duration, Instant};
 
@@ -114,39 +114,39 @@ fn assert_order(node: &Node, commits: &[String]) -> Vec<usize> {
     places
 }
 
-#[test]
-fn last_of_twenty_pushes_runs_although_the_leader_is_killed() {
-    require!(Root, Program("git"));
-    let repository = Repository::new();
-    let mut commits = vec![slow_project(&repository, 0)];
-    let (mut managers, _server, _net) = three_managers(&repository);
-    let (leader, begun) = (managers.leader(0), Instant::now());
-    let other = managers.others(leader)[0];
-    let path = managers.nodes[other].source()["Webhook"].clone();
-    let call = format!(
-        "POST {} HTTP/1.1\r\nHost: any\r\n\r\n",
-        path.as_str().unwrap()
-    );
-    for number in 1..=20 {
-        commits.push(repository.commit(&[("page", &number.to_string())]));
-        let mut client = crate::harness::gateway::plain(managers.nodes[other].addr());
-        client.send(&call);
-        assert_eq!(client.answer().0, 202);
-        if number == 12 {
-            managers.nodes[leader].kill();
-        }
-        let next = begun + number * Duration::from_millis(500);
-        std::thread::sleep(next.saturating_duration_since(Instant::now()));
-    }
-    managers.nodes[leader].restart();
-    let node = &managers.nodes[other];
-    node.wait_source(&commits[20], "current");
-    wait_page(node, "20");
-    println!("released the commits {:?}", assert_order(node, &commits));
-}
-
 mod long {
     use super::*;
+
+    #[test]
+    fn last_of_twenty_pushes_runs_although_the_leader_is_killed() {
+        require!(Root, Program("git"));
+        let repository = Repository::new();
+        let mut commits = vec![slow_project(&repository, 0)];
+        let (mut managers, _server, _net) = three_managers(&repository);
+        let (leader, begun) = (managers.leader(0), Instant::now());
+        let other = managers.others(leader)[0];
+        let path = managers.nodes[other].source()["Webhook"].clone();
+        let call = format!(
+            "POST {} HTTP/1.1\r\nHost: any\r\n\r\n",
+            path.as_str().unwrap()
+        );
+        for number in 1..=20 {
+            commits.push(repository.commit(&[("page", &number.to_string())]));
+            let mut client = plain(managers.nodes[other].addr());
+            client.send(&call);
+            assert_eq!(client.answer().0, 202);
+            if number == 12 {
+                managers.nodes[leader].kill();
+            }
+            let next = begun + number * Duration::from_millis(500);
+            std::thread::sleep(next.saturating_duration_since(Instant::now()));
+        }
+        managers.nodes[leader].restart();
+        let node = &managers.nodes[other];
+        node.wait_source(&commits[20], "current");
+        wait_page(node, "20");
+        println!("released the commits {:?}", assert_order(node, &commits));
+    }
 
     #[test]
     fn leader_is_killed_at_each_step() {
@@ -167,7 +167,7 @@ mod long {
             let node = &managers.nodes[0];
             hint(node);
             let is_own = || number == 0 || node.source()["Commit"] == commit;
-            assert!(within(crate::harness::WAIT_TIMEOUT, || is_own() && is_there(node)));
+            assert!(within(WAIT_TIMEOUT, || is_own() && is_there(node)));
             let other = replace_leader(&mut managers);
             managers.nodes[other].wait_source(&commit, "current");
             wait_page(&managers.nodes[other], &number.to_string());

@@ -1,7 +1,7 @@
 //! Releases in stages, and their judgement by the requests that fail.
 
 use super::sources::{PAGE, ROUTE};
-use crate::harness::gateway::{Kind, Site, Visitor, plain};
+use crate::harness::gateway::{Kind, Site, Visitor, plain, store};
 use crate::harness::inbox::Inbox;
 use crate::harness::project::Project;
 use crate::harness::{Follow, Node, for_each_kind, until_value};
@@ -91,7 +91,7 @@ fn version_that_fails_requests_is_rolled_back(kind: Kind) {
     let ((site, project), inbox) = (deployed(kind), Inbox::start());
     inbox.address(&site, "all");
     let receivers = "receivers: {all: {format: webhook, secret: all, notices: true}}";
-    crate::harness::gateway::store(&site, "config", "wsw-alerts", receivers);
+    store(&site, "config", "wsw-alerts", receivers);
     write(&project, kind, (2, false), "5m");
     let (worker, begun) = (&site.cluster.workers[0], Instant::now());
     let failed = visited(worker, "/file/page", || project.deploy(&site).failed());
