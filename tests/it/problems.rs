@@ -42,6 +42,8 @@ fn every_kind_has_a_test() {
         include_str!("long/problems_routes.rs"),
         include_str!("alerts.rs"),
         include_str!("recovery.rs"),
+        include_str!("strict/sources.rs"),
+        include_str!("strict/followed_tags.rs"),
     ]
     .concat();
     for kind in Kind::ALL {
