@@ -40,7 +40,8 @@ pub fn running_of<'a>(tasks: &'a [Value], version: &str) -> Vec<&'a Value> {
 }
 
 /// Highest number of slots that the update to this version had in progress at once. A slot is in
-/// progress from the creation of its new task until `delay` after its start.
+/// progress from the creation of its new task until `delay` after the leader has heard of its start. The
+/// time in a task's status is that of another clock.
 pub fn most_in_progress(tasks: &[Value], version: &str, delay: Duration) -> usize {
     let time = |value: &Value| {
         let text = value.as_str().unwrap_or_default();
@@ -48,12 +49,7 @@ pub fn most_in_progress(tasks: &[Value], version: &str, delay: Duration) -> usiz
     };
     let spans: Vec<(OffsetDateTime, OffsetDateTime)> = running_of(tasks, version)
         .into_iter()
-        .map(|task| {
-            (
-                time(&task["CreatedAt"]),
-                time(&task["Status"]["Timestamp"]) + delay,
-            )
-        })
+        .map(|task| (time(&task["CreatedAt"]), time(&task["UpdatedAt"]) + delay))
         .collect();
     let in_progress = |moment: OffsetDateTime| {
         let spans = spans.iter();
