@@ -234,34 +234,29 @@ fn a_second_daemon_is_rejected() {
     );
 }
 
-mod long {
-    use super::*;
-
-    /// On a busy machine this still fails at times: all tasks of the service stay in the state `starting`.
-    #[test]
-    fn containers_that_were_being_created_start_after_a_kill() {
-        harness::require!(harness::Root);
-        let mut node = harness::containers::node_with_image();
-        for name in ["a", "b", "c"] {
-            let flags = "-d --replicas 6 --no-resolve-image eon01/infinite";
-            node.line(&format!("service create --name {name} {flags}"))
-                .ok();
-            let is_starting = |task: &serde_json::Value| {
-                matches!(
-                    task["Status"]["State"].as_str(),
-                    Some("starting" | "running")
-                )
-            };
-            until_value(
-                "a start",
-                || node.tasks(name),
-                |all| all.iter().any(is_starting),
-            );
-            node.kill();
-            node.restart();
-            node.wait_running(name, 6);
-            let tasks = node.tasks(name);
-            assert_eq!(tasks.len(), 6, "{tasks:#?}");
-        }
+#[test]
+fn containers_that_were_being_created_start_after_a_kill() {
+    harness::require!(harness::Root);
+    let mut node = harness::containers::node_with_image();
+    for name in ["a", "b", "c"] {
+        let flags = "-d --replicas 6 --no-resolve-image eon01/infinite";
+        node.line(&format!("service create --name {name} {flags}"))
+            .ok();
+        let is_starting = |task: &serde_json::Value| {
+            matches!(
+                task["Status"]["State"].as_str(),
+                Some("starting" | "running")
+            )
+        };
+        until_value(
+            "a start",
+            || node.tasks(name),
+            |all| all.iter().any(is_starting),
+        );
+        node.kill();
+        node.restart();
+        node.wait_running(name, 6);
+        let tasks = node.tasks(name);
+        assert_eq!(tasks.len(), 6, "{tasks:#?}");
     }
 }

@@ -313,7 +313,11 @@ impl Groups {
             if self.groups.lock().contains_key(&name) {
                 continue;
             }
-            if let Some(record) = read_record(&entry.path()) {
+            let record = read_record(&entry.path());
+            if record.as_ref().is_none_or(|it| it.process.is_none()) {
+                end_interrupted_start(&entry.path()).await;
+            }
+            if let Some(record) = record {
                 if let Ok(shim) = Shim::reconnect(&record.address).await {
                     end(&shim, record.process, &name).await;
                 }
@@ -321,6 +325,16 @@ impl Groups {
             }
             let _ = files::remove_tree(&entry.path());
         }
+    }
+}
+
+/// Kills a shim whose daemon died while it started. It waits for a reader of its log, and its socket
+/// would be taken for that of the group's next shim, which then never answers.
+async fn end_interrupted_start(directory: &Path) {
+    // One that starts later than the search exits for want of this file.
+    let _ = files::remove(&directory.join("log"));
+    for process in Process::all_in(directory) {
+        process.end().await;
     }
 }
 

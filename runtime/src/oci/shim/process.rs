@@ -38,6 +38,13 @@ impl Process {
         .filter(|_| ours)
     }
 
+    /// Finds all processes that work in a directory.
+    pub(crate) fn all_in(directory: &Path) -> Vec<Self> {
+        let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+        let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        pids.filter_map(|pid| Self::of(pid, directory)).collect()
+    }
+
     /// Kills the process; returns true once it is gone.
     pub(crate) async fn end(self) -> bool {
         let opened = i32::try_from(self.pid)
