@@ -303,7 +303,6 @@ proptest! {
         let status = &world.store.service(&id).unwrap().update_status;
         let has_ended = status.as_ref().is_none_or(|it| it.state == UpdateState::Completed);
         prop_assert!(has_ended, "{status:?}\n{}", world.show(id));
-        // A known gap: a node that goes offline while two of its tasks overlap can keep the old one.
-        prop_assert!(running(&world, id).1 == 0 || (keeps && starts_first), "{}", world.show(id));
+        prop_assert!(running(&world, id).1 == 0, "{}", world.show(id));
     }
 }

@@ -199,7 +199,9 @@ impl Rollout {
         if old.is_none() && slot.home.is_some_and(is_left) {
             return DONE;
         }
-        if !newest.desired.wants_run() && !work.is_stale(newest) {
+        // With `start-first`, the old task may have outlasted a new one that was given up with its node.
+        let was_abandoned = old.is_some() && Cause::of(newest) == Cause::Node;
+        if !newest.desired.wants_run() && !work.is_stale(newest) && !was_abandoned {
             // The new task terminated for good: the update does not try the slot again.
             let until = newest.ended_at.map(|at| at.after(self.config.delay));
             return match until.filter(|at| is_replacement(newest) && *at > work.now) {
