@@ -26,6 +26,7 @@ pub mod event;
 pub mod exec;
 pub mod feature;
 pub mod files;
+pub mod floating;
 pub mod follow;
 pub mod gateway;
 pub mod generic;
