@@ -17,7 +17,7 @@ use wsw_api::offline::Offline;
 use wsw_api::overlay::{TableChange, TaskRow};
 use wsw_api::payload::PayloadKind;
 use wsw_api::session::{Assignments, ServiceEndpoint};
-use wsw_api::{DesiredState, NetworkId, ServiceId, TaskId, TaskState};
+use wsw_api::{DesiredState, NetworkId, ServiceId, TaskId};
 use wsw_ingress::RouteChange;
 
 /// Interval of checks that the files of an exited task are removed.
@@ -222,12 +222,12 @@ impl Tasks {
         self.board.begin_again(id, &restarts.note());
         outage.restarts.remove(&id);
         self.store(id);
-        self.start_driver(&entry.task, None, TaskState::Assigned);
-        // The next pass admits it.
-        Some(now)
+        // It starts once the restart is counted on disk, and the pass after that admits it.
+        self.disk.batch().start.push(id);
+        None
     }
 
-    /// Makes names, virtual IPs and published ports follow this node's tasks. A service with a kept task
+    /// Makes names, virtual IPs, routes and published ports follow this node's tasks. A service with a kept task
     /// that runs here gets no other: the other nodes are probably out of reach.
     fn prefer_own_tasks(&self, outage: &mut Outage) {
         let own = self.context.node;

@@ -204,7 +204,9 @@ impl Tasks {
                 .get(id)
                 .is_some_and(|row| row.status.state.is_live());
             match entry.filter(|_| live) {
-                Some(entry) if entry.task.has_run => self.fail_lost(id),
+                Some(entry) if entry.task.has_run && entry.restarts.is_empty() => {
+                    self.fail_lost(id)
+                }
                 Some(entry) => self.start_driver(&entry.task, None, TaskState::Assigned),
                 None => {}
             }
