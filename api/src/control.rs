@@ -268,6 +268,12 @@ pub enum Write {
         rows: Vec<(ServiceId, u64, Option<Followed>)>,
         write: Option<Box<Write>>,
     },
+    /// Records how the job has fared that moves a floating address to this node, if that is still its holder.
+    EndAddressMove {
+        address: std::net::IpAddr,
+        node: NodeId,
+        failure: Option<String>,
+    },
 }
 
 /// Direction of an update.

@@ -9,6 +9,7 @@ use crate::access::{Access, Grants, Name, User};
 use crate::alert::Alert;
 use crate::automation::Scale;
 use crate::error::Error;
+use crate::floating::Holder;
 use crate::follow::Followed;
 use crate::gateway::certificate::Certificate;
 use crate::generic::GenericResource;
@@ -27,7 +28,7 @@ use crate::task::{DesiredState, TaskStatus};
 use crate::time::Time;
 use crate::volume::{StrayCopy, SwarmBackups, VolumeClaim, VolumeReport};
 use serde::{Deserialize, Serialize};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// Size limit of one encoded entry.
@@ -255,6 +256,8 @@ pub enum Change {
     SetSource(String, Option<Arc<Source>>),
     /// Sets or removes what is known about the tags that services follow. Removed with the service.
     SetFollowed(Vec<(ServiceId, Option<Arc<Followed>>)>),
+    /// Sets or removes the holders of floating addresses.
+    SetHolders(Vec<(IpAddr, Option<Holder>)>),
 }
 
 /// New tasks of one service and template, as columns.

@@ -114,6 +114,9 @@ pub enum Feature {
     Access,
     /// Stages of updates, their judgement by requests, sources, and services that follow a tag.
     Delivery,
+    /// Floating addresses, DNS-01, the PROXY protocol, and the labels for logins, rate limits, TLS to tasks
+    /// and error pages.
+    FrontDoor,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -145,7 +148,8 @@ impl Feature {
             | Self::Compose
             | Self::Spellings
             | Self::Access
-            | Self::Delivery => 12,
+            | Self::Delivery
+            | Self::FrontDoor => 12,
             Self::Test => 1_000,
         }
     }

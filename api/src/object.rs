@@ -99,6 +99,10 @@ pub struct NodeDescription {
     pub addr: String,
     /// Issuer of its certificate.
     pub issuer: Issuer,
+    /// The floating addresses in whose subnets it is. It learns them from the leader, so the list is empty
+    /// below the level of [`Feature::FrontDoor`](crate::feature::Feature::FrontDoor).
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating: Vec<(std::net::IpAddr, crate::floating::Standing)>,
 }
 
 /// Reachability of a node for the leader.

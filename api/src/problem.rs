@@ -34,6 +34,8 @@ pub enum Object {
     Source,
     /// The tag that a service follows.
     Image,
+    /// A floating address.
+    Address,
 }
 
 impl Object {
@@ -54,6 +56,7 @@ impl Object {
             Self::Notice => "notice",
             Self::Source => "source",
             Self::Image => "image",
+            Self::Address => "address",
         }
     }
 
@@ -123,6 +126,8 @@ kinds! {
     Starting "starting" "{} is still starting",
     RouteDisabled "route disabled" "a route of {} is disabled",
     RouteFailing "route failing" "a tenth of the requests to {} fail",
+    NoHolder "no holder" "no node has the address {}",
+    AddressInUse "address in use" "another machine has the address {}",
     NoCertificate "no certificate" "{} gets no certificate",
     CertificateExpires "certificate expires" "the certificate of {} expires",
     ReleaseFailed "release failed" "the last release of {} has failed",

@@ -11,7 +11,7 @@ use crate::{
     template::Val,
 };
 use http::Method;
-use wsw_engine_types::route::{RouteList, RouteSummary};
+use wsw_engine_types::route::{AddressSummary, RouteList, RouteSummary};
 
 const LS: &[Flag] = &[Flag::string(
     "format",
@@ -51,7 +51,7 @@ pub const ROUTE: &[Command] = &[
     Command::leaf(
         "ls",
         "[OPTIONS]",
-        "List routes with their tasks and certificates",
+        "List routes with their tasks and certificates, and floating addresses",
         Arity::Exact(0),
         go!(ls),
     )
@@ -80,6 +80,24 @@ const COLUMNS: table::Columns = table::Columns {
     ],
     raw: "url: {{.URL}}\nbackend: {{.Backend}}\n",
 };
+
+const ADDRESS_COLUMNS: table::Columns = table::Columns {
+    default: "{{.Address}}\t{{.Node}}\t{{.Error}}",
+    titles: &[("Address", "ADDRESS"), ("Node", "NODE"), ("Error", "ERROR")],
+    raw: "",
+};
+
+fn address_row(own: &AddressSummary) -> Val {
+    let fields = [
+        ("Address", &own.address),
+        ("Error", &own.error),
+        ("Node", &own.node),
+    ];
+    Val::row(
+        "address",
+        fields.map(|(name, text)| (name, Val::from(text.replace(char::is_control, " ")))),
+    )
+}
 
 fn row(route: &RouteSummary) -> Val {
     let own = route.certificate.clone().unwrap_or_default();
@@ -125,7 +143,20 @@ async fn ls(session: Session, matches: Matches) -> Result<(), Error> {
     let rows: Vec<Val> = list.routes.iter().map(row).collect();
     let format = table::choose(matches.text("format"), false, &COLUMNS);
     output::print(&table::render(&format, &COLUMNS, &rows)?)?;
-    for warning in list.warnings {
+    let mut warnings = list.warnings;
+    if matches.text("format").is_some() {
+        // A format is that of the routes.
+        let wrong = list.addresses.iter().filter(|it| !it.error.is_empty());
+        warnings.extend(wrong.map(|it| format!("address {}: {}", it.address, it.error)));
+    } else if !list.addresses.is_empty() {
+        let rows: Vec<Val> = list.addresses.iter().map(address_row).collect();
+        let format = table::choose(None, false, &ADDRESS_COLUMNS);
+        output::print(&format!(
+            "\n{}",
+            table::render(&format, &ADDRESS_COLUMNS, &rows)?
+        ))?;
+    }
+    for warning in warnings {
         output::warn(&format!(
             "WARNING: {}",
             warning.replace(char::is_control, " ")

@@ -32,6 +32,7 @@ mod guest_share;
 mod health;
 pub mod identity;
 mod init;
+pub mod job_calls;
 mod join;
 mod keyvalue;
 mod leader;

@@ -3,7 +3,7 @@
 //! Owns: when the address is checked, and who receives the new one. Open connections continue (QUIC
 //! identifies them by connection ids, not by addresses); other nodes need the new address to open
 //! new ones.
-//! Never: replaces an address that this machine still has.
+//! Never: replaces an address that this machine still has, takes a floating address for its own.
 
 use crate::member::Record;
 use crate::seams::LocalWorker;
@@ -37,7 +37,8 @@ pub async fn watch<RT: AsyncRuntime>(
             |remote| address::towards(membership.listen, remote),
         );
         let loses_network = now.ip().is_loopback() && !before.ip().is_loopback();
-        if now == before || !address::is_here(now.ip()) || loses_network {
+        let is_floating = || wsw_runtime::floating::present().contains(&now.ip());
+        if now == before || !address::is_here(now.ip()) || loses_network || is_floating() {
             continue;
         }
         tracing::info!(%before, %now, "this node's address has changed; reporting the new one");

@@ -66,6 +66,6 @@ pub use wsw_api::runtime::{Error, Result};
 pub use wsw_api::shim::HandoverOutcome;
 pub use wsw_container_net::{
     AdoptedTunnels, ConnectedContainer, JoinWatch, NetworkChange, OpenPort, Overlay, PortOwner,
-    ServiceDialer, address_pools,
+    ServiceDialer, address_pools, floating,
 };
 pub use wsw_images::{Insecure, Mirrors, Transfers};

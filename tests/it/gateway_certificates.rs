@@ -32,7 +32,7 @@ fn swarm(nodes: usize, validity: u32, settings: &str) -> (Site, Pebble) {
     (
         Site {
             cluster,
-            _net: net,
+            net,
             kind: Kind::Wasm,
         },
         authority,

@@ -32,11 +32,6 @@ const DIFFERENCES: &[Difference<'_>] = &[
         wsw: "503",
         reason: "the missing middleware may be the login",
     },
-    Difference {
-        case: "http://limited.test/",
-        wsw: "503",
-        reason: "wsw has no rate limits",
-    },
 ];
 
 fn answer(visitor: &Visitor, line: &str) -> Value {
@@ -110,9 +105,9 @@ fn a_stack_drops_traefik_and_nothing_else() {
         "live" => return check(Path::new(RECORDING), &results, &[]),
         _ => check(Path::new(RECORDING), &results, DIFFERENCES),
     }
-    let error = listed(&site, "limited")["Error"].to_string();
+    let error = listed(&site, "missing")["Error"].to_string();
     assert!(
-        error.contains("disabled") && error.contains("ratelimit"),
+        error.contains("disabled") && error.contains("no label defines it"),
         "{error}"
     );
 

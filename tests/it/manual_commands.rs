@@ -21,7 +21,11 @@ const PROGRAMS: [&str; 5] = ["wsw ", "docker ", "curl ", "printf ", "source <"];
 
 /// Parts of command lines that cannot run on this node, with the reason. `manual.rs` checks that
 /// the client accepts them.
-const PARSED_ONLY: [(&str, &str); 34] = [
+const PARSED_ONLY: [(&str, &str); 35] = [
+    (
+        "--name dns-hook",
+        "needs the reader's DNS server; `front_door` runs it",
+    ),
     ("--api-port", "needs a fixed port; `strict/access` runs it"),
     ("wsw stack grant", "would bind the stack of other pages"),
     ("wsw user ", "follows those"),

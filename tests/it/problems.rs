@@ -41,6 +41,7 @@ fn every_kind_has_a_test() {
         include_str!("problems.rs"),
         include_str!("long/problems_routes.rs"),
         include_str!("alerts.rs"),
+        include_str!("front_door/addresses.rs"),
         include_str!("recovery.rs"),
         include_str!("strict/sources.rs"),
         include_str!("strict/followed_tags.rs"),

@@ -29,6 +29,7 @@ use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::volume::Survey;
 use wsw_api::{NodeId, SessionId, TaskId};
+use wsw_ingress::floating::Standings;
 use wsw_ingress::gateway::{self, Gateway};
 use wsw_ingress::ports::{Ingress, Problem};
 use wsw_runtime::Executor;
@@ -121,6 +122,7 @@ struct AgentLoop {
     batch: usize,
     problems: watch::Receiver<Arc<Vec<Problem>>>,
     gateway: watch::Receiver<gateway::Status>,
+    standings: watch::Receiver<Standings>,
     disk_problem: Option<String>,
     publish_at: Option<Instant>,
     /// Time of the next decisions without a manager.
@@ -151,6 +153,7 @@ enum Event {
     Volumes,
     Problems,
     Gateway,
+    Standings,
 }
 
 impl Agent {
@@ -160,6 +163,7 @@ impl Agent {
         let problems = self.ingress.problems();
         let mut run = AgentLoop {
             gateway: self.gateway.status(),
+            standings: self.gateway.floating.standings(),
             agent: self,
             link: None,
             batch: MAX_STATUSES,
@@ -174,6 +178,8 @@ impl Agent {
         run.publish();
         // Report ports that could not be bound while tasks were adopted.
         run.problems.mark_changed();
+        // Before the first hello, or the leader would take the adopted addresses away.
+        run.describe();
         let last = loop {
             match run.next().await {
                 Event::Command(Some(Command::RemoveContainer(id, removal))) => {
@@ -220,6 +226,7 @@ impl AgentLoop {
             link,
             problems,
             gateway,
+            standings,
             publish_at,
             offline_at,
             ..
@@ -268,6 +275,7 @@ impl AgentLoop {
             Ok(()) = volume_reports.changed() => Event::Volumes,
             Ok(()) = problems.changed() => Event::Problems,
             Ok(()) = gateway.changed() => Event::Gateway,
+            Ok(()) = standings.changed() => Event::Standings,
         }
     }
 
@@ -298,6 +306,7 @@ impl AgentLoop {
             Event::Volumes => self.report_volumes(),
             Event::Problems => self.problems(),
             Event::Gateway => self.report_gateway(),
+            Event::Standings => self.describe(),
             // Handled by the caller, because it may stop the loop.
             Event::Command(_) => {}
         }
@@ -321,6 +330,7 @@ impl AgentLoop {
         self.batch = link.session.next_batch();
         self.agent.board.requeue(link.session.unconfirmed());
         self.agent.connected.send_replace(false);
+        self.agent.gateway.floating.lose_leader();
         self.agent.tasks.store_dependencies();
         self.agent.tasks.start_write();
         self.offline_at
@@ -347,9 +357,7 @@ impl AgentLoop {
         }
     }
 
-    fn assign(&mut self, mut set: Assignments) {
-        let rows = std::mem::take(&mut set.gateway);
-        self.agent.gateway.apply(set.complete, rows);
+    fn assign(&mut self, set: Assignments) {
         self.offline_at = None;
         if self.agent.tasks.apply(set) {
             self.publish();
@@ -446,6 +454,7 @@ impl AgentLoop {
             .collect();
         problems.extend(self.disk_problem.clone());
         problems.extend(self.gateway.borrow().problems.clone());
+        self.agent.base.floating = self.standings.borrow().clone().into_iter().collect();
         let description = describe_node(&self.agent.base, &*self.agent.executor, problems);
         let changed = self.agent.description.send_if_modified(|current| {
             let differs = **current != description;

@@ -1,7 +1,8 @@
 //! What tasks need to start without a manager, on disk.
 //!
 //! ```text
-//! tasks/offline    u32 length · u32 crc · MessagePack { dependencies without secrets, sealed secrets }
+//! tasks/offline    u32 length · u32 crc · MessagePack { dependencies without secrets, sealed secrets,
+//!                  sealed keys and passwords of routes }
 //! sealed secrets   nonce 12 · ChaCha20-Poly1305 of their MessagePack · tag 16
 //! ```
 //! Owns: the format, and the key, which is the SHA-256 of a file outside of the data root.
@@ -9,12 +10,14 @@
 
 use crate::store::{frame, next_record};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use wsw_api::gateway::kept::KeptRows;
 use wsw_api::overlay::TableChange;
 use wsw_api::payload::{AssignedPayload, PayloadData, PayloadKind};
 use wsw_api::volume::CopyId;
@@ -31,12 +34,16 @@ pub struct Dependencies {
     pub networks: TableChange,
     pub payloads: Vec<Arc<AssignedPayload>>,
     pub volumes: BTreeMap<String, CopyId>,
+    /// Also the floating addresses, which need no task.
+    pub routes: KeptRows,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Stored {
     dependencies: Dependencies,
     secrets: Option<PayloadData>,
+    #[serde(default)]
+    secret_routes: Option<PayloadData>,
 }
 
 /// See the module's documentation. All calls block.
@@ -63,13 +70,15 @@ impl KeptFile {
         let mut dependencies = all.clone();
         let is_secret = |payload: &mut Arc<AssignedPayload>| payload.kind == PayloadKind::Secret;
         let secrets: Vec<_> = dependencies.payloads.extract_if(.., is_secret).collect();
-        let sealed = (!secrets.is_empty())
-            .then(|| self.seal(&secrets))
-            .transpose();
-        let secrets = sealed.as_ref().ok().cloned().flatten();
+        let routes = std::mem::take(&mut dependencies.routes.secret);
+        let sealed = self
+            .seal(&secrets)
+            .and_then(|it| Ok((it, self.seal(&routes)?)));
+        let (secrets, secret_routes) = sealed.as_ref().cloned().unwrap_or_default();
         let bytes = frame(&Stored {
             dependencies,
             secrets,
+            secret_routes,
         })
         .map_err(|error| failed(&error))?;
         AtomicFile::create(self.path.with_extension("new"), 0o600)
@@ -92,6 +101,7 @@ impl KeptFile {
             Stored {
                 mut dependencies,
                 secrets,
+                secret_routes,
             },
             _,
         )) = stored
@@ -99,12 +109,19 @@ impl KeptFile {
             tracing::error!(path = %self.path.display(), "the file is damaged; no task starts before a manager answers");
             return Dependencies::default();
         };
-        match secrets.map(|sealed| self.open(sealed.reveal())) {
-            Some(Ok(secrets)) => dependencies.payloads.extend(secrets),
-            Some(Err(error)) => {
-                tracing::error!(key = %self.key.display(), %error, "cannot read the stored secrets; their tasks wait for a manager")
+        match self
+            .open(secrets)
+            .and_then(|it| Ok((it, self.open(secret_routes)?)))
+        {
+            Ok((secrets, routes)) => {
+                dependencies
+                    .payloads
+                    .extend::<Vec<Arc<AssignedPayload>>>(secrets);
+                dependencies.routes.secret = routes;
             }
-            None => {}
+            Err(error) => {
+                tracing::error!(key = %self.key.display(), %error, "cannot read the stored secrets; their tasks and routes wait for a manager")
+            }
         }
         dependencies
     }
@@ -122,7 +139,11 @@ impl KeptFile {
             .map_err(|_| io::Error::other("it is no key"))
     }
 
-    fn seal(&self, secrets: &[Arc<AssignedPayload>]) -> io::Result<PayloadData> {
+    /// None for an empty list, which needs no key.
+    fn seal(&self, secrets: &[impl Serialize]) -> io::Result<Option<PayloadData>> {
+        if secrets.is_empty() {
+            return Ok(None);
+        }
         if !self.key.try_exists()? {
             self.key.parent().map_or(Ok(()), fs::create_dir_all)?;
             let new = AtomicFile::create(self.key.with_extension("new"), 0o600)?;
@@ -141,12 +162,15 @@ impl KeptFile {
                 &mut bytes,
             )
             .map_err(|_| io::Error::other("the secrets are too large"))?;
-        Ok(PayloadData::new([&nonce[..], &bytes].concat()))
+        Ok(Some(PayloadData::new([&nonce[..], &bytes].concat())))
     }
 
-    fn open(&self, sealed: &[u8]) -> io::Result<Vec<Arc<AssignedPayload>>> {
+    fn open<T: DeserializeOwned>(&self, sealed: Option<PayloadData>) -> io::Result<Vec<T>> {
+        let Some(sealed) = sealed else {
+            return Ok(Vec::new());
+        };
         let wrong = || io::Error::other("they were written with another key");
-        let (nonce, bytes) = sealed.split_first_chunk().ok_or_else(wrong)?;
+        let (nonce, bytes) = sealed.reveal().split_first_chunk().ok_or_else(wrong)?;
         let (key, mut bytes) = (self.read_key()?, bytes.to_vec());
         let opened = key.open_in_place(
             Nonce::assume_unique_for_key(*nonce),

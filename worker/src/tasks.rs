@@ -46,6 +46,7 @@ pub struct NodeContext {
     pub relay: Arc<Relay>,
     /// Overlay networks of its tasks.
     pub networks: Arc<Networks>,
+    pub gateway: Arc<wsw_ingress::gateway::Gateway>,
     /// Connects Wasm tasks with these networks.
     pub dialer: Arc<dyn ServiceDialer>,
 }
@@ -153,6 +154,7 @@ impl Tasks {
     pub fn apply(&mut self, mut frame: Assignments) -> bool {
         self.go_online();
         let concerns_dependencies = self.concerns_dependencies(&frame);
+        (self.context.gateway).apply(frame.complete, std::mem::take(&mut frame.gateway));
         // First, because a task may prepare its volumes as soon as it is admitted.
         if let Some(volumes) = self.executor.volume_store() {
             volumes.set_secrets(std::mem::take(&mut frame.volume_secrets));

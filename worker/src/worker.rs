@@ -35,6 +35,7 @@ use wsw_api::object::NodeDescription;
 use wsw_api::session::{ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::{LocalTask, NodeId, SessionId, TaskId, TaskState};
+use wsw_ingress::floating::Rest;
 use wsw_ingress::gateway::{self, Gateway};
 use wsw_ingress::ports::{self, Counters, Ingress};
 use wsw_ingress::relay::Relay;
@@ -126,7 +127,14 @@ impl Worker {
         if let Some(overlay) = executor.overlay() {
             overlay.set_dialer(Arc::clone(&dialer));
         }
+        let gateway = Gateway::start(gateway::Context {
+            address: config.publish_addr,
+            handover: Arc::clone(&handover),
+            relay: Arc::clone(&config.relay),
+            waking: Arc::clone(&board.waking),
+        });
         let context = NodeContext {
+            gateway: Arc::clone(&gateway),
             node: config.node,
             hostname: config.hostname.clone(),
             logs: logs.clone(),
@@ -145,12 +153,6 @@ impl Worker {
             // Before the first table: otherwise it would close the ways to tasks of plain networks.
             overlay.set_nodes(config.relay.routes().addresses());
         }
-        let gateway = Gateway::start(gateway::Context {
-            address: config.publish_addr,
-            handover: Arc::clone(&handover),
-            relay: Arc::clone(&config.relay),
-            waking: Arc::clone(&board.waking),
-        });
         let meter = Meter {
             gateway: Arc::clone(&gateway),
             board: Arc::clone(&board),
@@ -395,6 +397,7 @@ impl Worker {
 
     /// Stops all tasks within their grace periods, and then the agent.
     pub async fn shut_down(self) {
+        self.gateway.floating.hand_over(Rest::Goes).await;
         self.end(Command::ShutDown).await;
     }
 

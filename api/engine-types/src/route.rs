@@ -4,7 +4,13 @@ use super::whole;
 
 whole! {
     /// Response of `GET /wsw/routes`.
-    RouteList { routes: Vec<RouteSummary> = "Routes", warnings: Vec<String> = "Warnings" }
+    RouteList {
+        routes: Vec<RouteSummary> = "Routes",
+        warnings: Vec<String> = "Warnings",
+        addresses: Vec<AddressSummary> = "Addresses",
+    }
+    /// A floating address. The node is empty unless one reports that it has the address.
+    AddressSummary { address: String = "Address", node: String = "Node", error: String = "Error" }
     /// One route, or one host of a route that has several.
     RouteSummary {
         name: String = "Name",

@@ -56,31 +56,38 @@ fn read(flag: &str, text: &str, default_port: u16) -> Result<Option<SocketAddr>>
     Ok(interface(name).map(|ip| SocketAddr::new(ip, port)))
 }
 
-/// Returns the first address of the interface, IPv4 before IPv6.
+/// Returns the first address of the interface, IPv4 before IPv6. One without a subnet comes last: it may be a
+/// floating address.
 fn interface(name: &str) -> Option<IpAddr> {
-    let mut found: Vec<IpAddr> = getifaddrs()
+    let mut found: Vec<(bool, IpAddr)> = getifaddrs()
         .ok()?
         .filter(|entry| entry.interface_name == name)
         .filter_map(|entry| {
-            let address = entry.address?;
-            let v4 = address.as_sockaddr_in().map(|a| IpAddr::V4(a.ip()));
-            v4.or_else(|| address.as_sockaddr_in6().map(|a| IpAddr::V6(a.ip())))
+            let is_single = match ip(entry.netmask) {
+                Some(IpAddr::V4(mask)) => mask.to_bits() == u32::MAX,
+                Some(IpAddr::V6(mask)) => mask.to_bits() == u128::MAX,
+                None => false,
+            };
+            Some((is_single, ip(entry.address)?))
         })
         .collect();
-    found.sort_by_key(IpAddr::is_ipv6);
-    found.first().copied()
+    found.sort_by_key(|(is_single, ip)| {
+        let is_link_local = matches!(ip, IpAddr::V6(own) if own.is_unicast_link_local());
+        (ip.is_ipv6(), is_link_local, *is_single)
+    });
+    found.first().map(|(_, ip)| *ip)
+}
+
+fn ip(address: Option<nix::sys::socket::SockaddrStorage>) -> Option<IpAddr> {
+    let v4 = address?.as_sockaddr_in().map(|a| IpAddr::V4(a.ip()));
+    v4.or(address?.as_sockaddr_in6().map(|a| IpAddr::V6(a.ip())))
 }
 
 /// Returns true when this machine has the address.
-pub fn is_here(ip: IpAddr) -> bool {
-    let of = |entry: nix::ifaddrs::InterfaceAddress| {
-        let address = entry.address?;
-        let v4 = address.as_sockaddr_in().map(|a| IpAddr::V4(a.ip()));
-        v4.or_else(|| address.as_sockaddr_in6().map(|a| IpAddr::V6(a.ip())))
-    };
+pub fn is_here(address: IpAddr) -> bool {
     // If the addresses cannot be read, assume that nothing has changed.
     getifaddrs().map_or(true, |mut entries| {
-        entries.any(|entry| of(entry) == Some(ip))
+        entries.any(|entry| ip(entry.address) == Some(address))
     })
 }
 

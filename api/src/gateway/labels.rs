@@ -3,21 +3,27 @@
 //! `wsw.http.SETTING` belongs to the routes of `wsw.http.route`, and `wsw.http.NAME.SETTING` to those of
 //! `wsw.http.NAME.route`, which inherit nothing but the port.
 
+use super::header::header_name;
 use super::route::{
-    BasicAuth, Cookie, DEFAULT_WEIGHT, MAX_SERVICE_ROUTES, Middleware, Route, Rule, Schemes,
-    Target, Tls,
+    BasicAuth, Cookie, DEFAULT_WEIGHT, ForwardAuth, MAX_SERVICE_ROUTES, Middleware, Rate, Route,
+    Rule, Schemes, Target, Tls,
 };
 use super::{host, htpasswd, log_id, path};
 use crate::error::{Error, Result};
 use crate::id::ServiceId;
 use crate::labels::{self, HTTP_PREFIX as PREFIX, Labels};
-use crate::payload::Payload;
+use crate::payload::{Payload, PayloadKind};
 use crate::shim::Ranges;
 use crate::values;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 const SECRET: &str = "secret:";
+/// End of the reason for a route whose login is missing. A stack may create that service next.
+pub const NO_LOGIN: &str = "does not exist; it is the login";
+/// Headers in which oauth2-proxy and Authelia name a user.
+const LOGIN_HEADERS: &str = "x-auth-request-user,x-auth-request-email,x-auth-request-groups,\
+    x-auth-request-preferred-username,remote-user,remote-name,remote-email,remote-groups";
 
 /// A service, as far as its routes depend on more than its labels.
 #[derive(Clone, Copy)]
@@ -26,8 +32,27 @@ pub struct Owner<'a> {
     pub labels: &'a Labels,
     /// Port of routes that name none.
     pub port: u16,
-    /// Finds a secret by the name in a label.
-    pub secret: &'a dyn Fn(&str) -> Option<&'a Payload>,
+    /// Finds a secret or config by the name in a label.
+    pub payload: &'a dyn Fn(PayloadKind, &str) -> Option<&'a Payload>,
+    /// Finds a service by the host in a URL.
+    pub find_service: &'a dyn Fn(&str) -> Option<ServiceId>,
+}
+
+impl<'a> Owner<'a> {
+    /// A service in a swarm that has nothing else.
+    pub fn alone(service: ServiceId, labels: &'a Labels) -> Self {
+        Self {
+            service,
+            labels,
+            port: super::DEFAULT_PORT,
+            payload: &|_, _| None,
+            find_service: &|_| None,
+        }
+    }
+
+    fn secret(&self, name: &str) -> Option<&'a Payload> {
+        (self.payload)(PayloadKind::Secret, name)
+    }
 }
 
 /// The labels, each with the name of its route and its setting.
@@ -58,16 +83,23 @@ pub fn ports(labels: &Labels) -> impl Iterator<Item = u16> {
     named.filter_map(|(_, _, value)| value.parse().ok())
 }
 
-/// Secrets, by their names in the labels.
-pub fn secrets(labels: &Labels) -> impl Iterator<Item = &str> {
+/// Secrets and configs, by their names in the labels.
+pub fn payloads(labels: &Labels) -> impl Iterator<Item = (PayloadKind, &str)> {
     own(labels).filter_map(|(_, setting, value)| match setting {
-        "auth" => Some(value),
-        "tls" => value.strip_prefix(SECRET),
+        "auth" => Some((PayloadKind::Secret, value)),
+        "tls" => Some((PayloadKind::Secret, value.strip_prefix(SECRET)?)),
+        "error-page" => Some((PayloadKind::Config, value)),
         _ => None,
     })
 }
 
-/// Parses the labels. A route whose secret is missing or wrong is disabled.
+/// True if managers of version 0.3.0 could not read the labels.
+pub fn needs_front_door(labels: &Labels) -> bool {
+    labels::feature(labels, &[labels::Group::Route]).is_some()
+        || own(labels).any(|(_, setting, value)| (setting, value) == ("protocol", "https"))
+}
+
+/// Parses the labels. A route is disabled if something that they name is missing or wrong.
 pub fn routes(owner: Owner<'_>) -> Result<Vec<Route>> {
     let mut names = BTreeSet::new();
     for (name, setting, value) in own(owner.labels) {
@@ -163,7 +195,7 @@ impl Group<'_> {
             "off" => Some(None),
             _ => {
                 let name = text.strip_prefix(SECRET).filter(|it| !it.is_empty())?;
-                let full = (self.owner.secret)(name).map_or(name, Payload::name);
+                let full = self.owner.secret(name).map_or(name, Payload::name);
                 Some(Some(Tls::Secret(full.to_owned())))
             }
         };
@@ -184,27 +216,53 @@ impl Group<'_> {
             Some(_) if host::is_address(&host) && self.get("tls").is_some() => {
                 return Err(self.error("tls", &format!("the address {host} needs the value off")));
             }
-            Some(Tls::Auto) if host.starts_with('*') && !host::is_private(&host) => {
-                let why = format!("the wildcard {host} needs secret:NAME, internal or off");
-                return Err(self.error("tls", &why));
-            }
             tls => tls.filter(|_| !host::is_address(&host)),
         };
         let name = format!("{host}{path}");
         let weight = self.parse("weight", |text| text.parse().ok())?;
+        let (login, missing) = self.login()?;
+        let page = |name| (self.owner.payload)(PayloadKind::Config, name);
         let mut route = Route {
             schemes: tls.as_ref().map_or(Schemes::Both, |_| Schemes::Https),
-            middlewares: self.middlewares(&path)?,
+            middlewares: self.middlewares(&path, login)?,
+            error_page: self.get("error-page").and_then(page).map(|it| it.id),
             target: Ok(self.target(&name, tls.is_some())),
             weight: weight.unwrap_or(DEFAULT_WEIGHT),
             rule: Rule::Prefix { host, path },
             name,
             tls,
         };
-        if let Err(error) = self.check_secrets() {
+        if let Some(error) = self.check_payloads().err().or(missing) {
             route.disable(error.message);
         }
         Ok(route)
+    }
+
+    /// Returns the login, or the error for a service that does not exist.
+    fn login(&self) -> Result<(Option<ForwardAuth>, Option<Error>)> {
+        let names = self.get("login-headers");
+        let Some(url) = self.get("login") else {
+            let why = format!("the label {} is missing", self.label("login"));
+            return names.map_or(Ok((None, None)), |_| Err(self.error("login-headers", &why)));
+        };
+        let names = super::settings::list(names.unwrap_or(LOGIN_HEADERS));
+        let names = names.iter().map(|name| header_name(name));
+        let names: std::result::Result<_, _> = names.collect();
+        let response_headers = names.map_err(|why| self.error("login-headers", &why))?;
+        match ForwardAuth::parse(url, self.owner.find_service) {
+            Ok(auth) => Ok((
+                Some(ForwardAuth {
+                    response_headers,
+                    ..auth
+                }),
+                None,
+            )),
+            Err(Some(name)) => {
+                let why = format!("service {name} {NO_LOGIN}");
+                Ok((None, Some(self.error("login", &why))))
+            }
+            Err(None) => Err(labels::invalid(&self.label("login"), url)),
+        }
     }
 
     fn target(&self, route: &str, is_secure: bool) -> Target {
@@ -221,12 +279,13 @@ impl Group<'_> {
             port: self.port(),
             is_h2c: self.get("protocol") == Some("h2c"),
             sticky: (self.get("sticky") == Some("cookie")).then(cookie),
+            is_tls: self.get("protocol") == Some("https"),
         }
     }
 
-    fn middlewares(&self, path: &str) -> Result<Vec<Arc<Middleware>>> {
+    fn middlewares(&self, path: &str, login: Option<ForwardAuth>) -> Result<Vec<Arc<Middleware>>> {
         let allow = self.parse("allow", Ranges::parse)?;
-        let users = self.get("auth").and_then(self.owner.secret);
+        let users = self.get("auth").and_then(|name| self.owner.secret(name));
         let auth = users.map(|secret| BasicAuth {
             realm: "restricted".into(),
             users: secret.spec.data.clone(),
@@ -244,7 +303,9 @@ impl Group<'_> {
         let strips = self.is_on("strip") && !path.is_empty();
         let all = [
             allow.map(|ranges| Middleware::Allow(ranges.into())),
+            self.parse("rate", Rate::parse)?.map(Middleware::RateLimit),
             auth.map(Middleware::BasicAuth),
+            login.map(Middleware::ForwardAuth),
             redirect.map(|url| Middleware::Redirect { prefix, url }),
             strips.then(|| Middleware::StripPrefix(vec![path.to_owned()])),
             self.is_on("compress").then_some(Middleware::Compress),
@@ -252,11 +313,16 @@ impl Group<'_> {
         Ok(all.into_iter().flatten().map(Arc::new).collect())
     }
 
-    fn check_secrets(&self) -> Result<()> {
+    fn check_payloads(&self) -> Result<()> {
         let find = |setting: &str, name: &str| {
             let missing = || self.error(setting, &format!("secret {name} not found"));
-            (self.owner.secret)(name).ok_or_else(missing)
+            self.owner.secret(name).ok_or_else(missing)
         };
+        if let Some(name) = self.get("error-page")
+            && (self.owner.payload)(PayloadKind::Config, name).is_none()
+        {
+            return Err(self.error("error-page", &format!("config {name} not found")));
+        }
         if let Some(name) = self.get("tls").and_then(|it| it.strip_prefix(SECRET)) {
             find("tls", name)?;
         }
@@ -277,12 +343,7 @@ mod tests {
     fn parse(text: &str) -> Result<Vec<Route>> {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
         let labels = pairs.map(|(name, value)| (format!("{PREFIX}{name}"), value.to_owned()));
-        routes(Owner {
-            service: ServiceId::default(),
-            labels: &labels.collect(),
-            port: 80,
-            secret: &|_| None,
-        })
+        routes(Owner::alone(ServiceId::default(), &labels.collect()))
     }
 
     #[test]
@@ -313,6 +374,12 @@ mod tests {
     }
 
     #[test]
+    fn a_missing_login_admits_nobody() {
+        let routes = parse("route=a.example.com login=http://auth:4180/").unwrap();
+        assert!(routes[0].target.as_ref().unwrap_err().ends_with(NO_LOGIN));
+    }
+
+    #[test]
     fn errors_name_the_label() {
         for (labels, wanted) in [
             ("route=", "route: \"\" is not valid"),
@@ -323,7 +390,18 @@ mod tests {
                 "route=a.com b.route=A.com/",
                 "b.route: a.com is named twice",
             ),
-            ("route=*.a.com", "tls: the wildcard"),
+            ("route=a.com rate=100", "100/m"),
+            ("route=a.com rate=0/s", "100/m"),
+            ("route=a.com rate=1/", "100/m"),
+            ("route=a.com login=https://auth/", "http://SERVICE"),
+            (
+                "route=a.com login-headers=X-User",
+                "wsw.http.login is missing",
+            ),
+            (
+                "route=a.com login=http://a login-headers=a:b",
+                "not a valid name",
+            ),
             ("route=10.0.0.1 tls=auto", "tls: the address"),
             ("route=a.com tls=secret:", "secret:NAME"),
             ("route=a.com prot=80", "prot: unknown setting"),
@@ -331,7 +409,7 @@ mod tests {
             ("route=a.com b.port=1", "wsw.http.b.route is missing"),
             ("port=0", "1 to 65535"),
             ("route=a.com weight=-1", "0 to 1000000"),
-            ("route=a.com protocol=h3", "h2c or http1"),
+            ("route=a.com protocol=h3", "http1 or https"),
             ("route=a.com allow=", "10.0.0.0/8"),
             ("route=a.com redirect=b.com", "https://"),
         ] {
@@ -343,7 +421,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_text_panics(text in r"((a\.)?(route|port|tls|allow|redirect|ä)=[a*.,/:%2äh0-9]{0,9} ){0,4}") {
+        fn no_text_panics(text in r"((a\.)?(route|port|tls|allow|redirect|rate|login|ä)=[a*.,/:%2äh0-9]{0,9} ){0,4}") {
             let _ = parse(&text);
         }
     }

@@ -7,8 +7,10 @@
 //! ```
 
 pub mod certificate;
+mod header;
 pub mod host;
 pub mod htpasswd;
+pub mod kept;
 pub mod labels;
 pub mod path;
 mod pattern;

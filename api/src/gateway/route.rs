@@ -1,9 +1,10 @@
 //! Routes: which requests a service gets, and what happens to them on their way.
 
 use super::{Pattern, host};
-use crate::id::ServiceId;
+use crate::id::{PayloadId, ServiceId};
 use crate::payload::PayloadData;
 use crate::subnet::Subnet;
+use crate::time::Nanos;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,6 +30,9 @@ pub struct Route {
     pub target: Result<Target, String>,
     /// Its share of the requests, if several services have the same [`Rule::Prefix`].
     pub weight: u32,
+    /// Config with the body of the gateway's own responses with status 502 and 503.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error_page: Option<PayloadId>,
 }
 
 impl Route {
@@ -38,6 +42,36 @@ impl Route {
             Rule::Prefix { host, .. } => vec![host],
             Rule::Traefik { matcher, .. } => matcher.named_hosts(),
         }
+    }
+
+    /// Returns the receivers of its requests: its service, and those that its steps ask.
+    pub fn targets(&self) -> impl Iterator<Item = &Target> {
+        let asked = self.middlewares.iter().filter_map(|step| match &**step {
+            Middleware::ForwardAuth(auth) => Some(&auth.target),
+            Middleware::Errors(errors) => Some(&errors.target),
+            _ => None,
+        });
+        self.target.iter().chain(asked)
+    }
+
+    /// True if a request may match both routes.
+    pub fn may_overlap(&self, other: &Self) -> bool {
+        let is_unbound = |route: &Self| matches!(&route.rule, Rule::Traefik { matcher, .. } if !matcher.is_bound_to_hosts());
+        let meets = |own: &str| {
+            (other.hosts().into_iter()).any(|it| host::covers(own, it) || host::covers(it, own))
+        };
+        is_unbound(self) || is_unbound(other) || self.hosts().into_iter().any(meets)
+    }
+
+    /// True if a gateway of version 0.3.0 could not serve it.
+    pub fn needs_front_door(&self) -> bool {
+        let is_new = |step: &Arc<Middleware>| match **step {
+            Middleware::RateLimit(_) | Middleware::Errors(_) => true,
+            // It would not ask the login for another service that shares the route.
+            Middleware::ForwardAuth(_) => matches!(self.rule, Rule::Prefix { .. }),
+            _ => false,
+        };
+        self.middlewares.iter().any(is_new) || self.targets().any(|target| target.is_tls)
     }
 
     /// Refuses all requests from now on.
@@ -159,6 +193,9 @@ pub struct Target {
     /// HTTP/2 without TLS, as gRPC needs it; otherwise HTTP/1.1.
     pub is_h2c: bool,
     pub sticky: Option<Cookie>,
+    /// HTTP/1.1 within TLS, without a check of the certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_tls: bool,
 }
 
 /// Cookie that keeps a client at one slot.
@@ -201,6 +238,40 @@ pub enum Middleware {
     },
     Headers(HeaderChanges),
     Compress,
+    RateLimit(Rate),
+    Errors(Errors),
+}
+
+/// Requests that one client may make.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Rate {
+    /// Average time between two of them.
+    pub interval: Nanos,
+    /// Those that may come at once.
+    pub burst: u32,
+}
+
+impl Rate {
+    /// Reads `100/m` or `5/10s`. All of them may come at once.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (count, time) = text.split_once('/')?;
+        let burst: u32 = count.trim().parse().ok()?;
+        let time = time.trim();
+        let period = crate::values::duration(time)
+            .or_else(|| crate::values::duration(&format!("1{time}")))?;
+        let interval = period.checked_div(burst.into()).filter(|it| *it > 0)?;
+        Some(Self { interval, burst })
+    }
+}
+
+/// Service whose page replaces the body of some responses.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Errors {
+    /// Ranges, with both ends.
+    pub statuses: Vec<(u16, u16)>,
+    pub target: Target,
+    /// With a query; `{status}` and `{url}` stand for those of the request.
+    pub path: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -225,6 +296,35 @@ pub struct ForwardAuth {
     pub request_headers: Vec<String>,
     /// Headers of its answer that replace those of the request.
     pub response_headers: Vec<String>,
+}
+
+impl ForwardAuth {
+    /// Reads `http://SERVICE:PORT/PATH`. The error is the host if `find` knows no such service, and none
+    /// for another text.
+    pub fn parse(
+        url: &str,
+        find: impl Fn(&str) -> Option<ServiceId>,
+    ) -> Result<Self, Option<&str>> {
+        let rest = url.strip_prefix("http://");
+        let rest = rest.filter(|it| it.bytes().all(|byte| byte.is_ascii_graphic()));
+        let rest = rest.ok_or(None)?;
+        let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+        let (name, port) = authority.split_once(':').unwrap_or((authority, "80"));
+        let port = port.parse().ok().filter(|_| !name.is_empty()).ok_or(None)?;
+        Ok(Self {
+            target: Target {
+                service: find(name).ok_or(name)?,
+                port,
+                is_h2c: false,
+                sticky: None,
+                is_tls: false,
+            },
+            authority: authority.to_owned(),
+            path: format!("/{}", path.trim_start_matches('/')),
+            request_headers: Vec::new(),
+            response_headers: Vec::new(),
+        })
+    }
 }
 
 /// Headers to set; an empty value removes one.

@@ -17,6 +17,10 @@ use std::net::IpAddr;
 
 /// Hidden subcommand that runs the gateway.
 pub const SUBCOMMAND: &str = "gateway-shim";
+/// Addresses on which it answers DNS queries.
+pub const MAX_DNS_ADDRESSES: usize = 64;
+/// Two ports on two loopback addresses, and DNS over both transports.
+pub const MAX_LISTENERS: usize = 4 + 2 * MAX_DNS_ADDRESSES;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
@@ -72,6 +76,9 @@ pub struct Listener {
     pub address: Option<IpAddr>,
     /// Port in the settings. A daemon without the right to bind it has bound another one.
     pub port: u16,
+    /// Set for a socket that gets DNS queries instead of HTTP.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns: Option<crate::spec::Protocol>,
 }
 
 /// Socket on which the gateway [hands over](crate::shim::Handover) its connections to tasks.

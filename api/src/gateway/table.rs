@@ -1,17 +1,21 @@
 //! The table that the leader keeps up to date on each node with a gateway.
 //!
-//! Invariants: it is empty without a route, and has a [`Key::Settings`] otherwise. It contains private
-//! keys, so no node writes it to disk.
+//! Invariants: without a route it has floating addresses at most, and otherwise a [`Key::Settings`]. It
+//! contains private keys, so nodes write only a [part](super::kept) to disk.
 
 use super::certificate::Challenge;
 use super::requests::Judged;
 use super::route::Route;
 use super::settings::Serving;
-use crate::id::{NodeId, ServiceId, TaskId};
+use crate::floating::Assignment;
+use crate::id::{NodeId, PayloadId, ServiceId, TaskId};
 use crate::payload::PayloadData;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+pub type Table = BTreeMap<Key, Row>;
 /// Changed rows; none for a removed one.
 pub type Changes = Vec<(Key, Option<Row>)>;
 
@@ -25,8 +29,12 @@ pub enum Key {
     Task(ServiceId, TaskId),
     /// By host.
     Certificate(String),
+    /// By the name of its certificate.
     Challenge(String),
     Confirm,
+    /// An error page.
+    Page(PayloadId),
+    Address(IpAddr),
 }
 
 /// Value for the key of the same name.
@@ -42,6 +50,41 @@ pub enum Row {
     /// Raft index of the latest challenge. A node reports it once its gateway has the table
     /// ([`WorkerFrame::Confirm`](crate::session::WorkerFrame::Confirm)).
     Confirm(u64),
+    Page(PayloadData),
+    Address(Assignment),
+}
+
+/// Returns the floating addresses of a table.
+pub fn addresses(table: &Table) -> impl Iterator<Item = (IpAddr, Assignment)> {
+    let later = table.range(Key::Address(Ipv4Addr::UNSPECIFIED.into())..);
+    later.filter_map(|row| match row {
+        (Key::Address(address), Row::Address(own)) => Some((*address, *own)),
+        _ => None,
+    })
+}
+
+/// Returns a change as a node of version 0.3.0 can read it; none if it has no use for it. Routes that it
+/// cannot serve as their labels say are disabled.
+pub fn before_front_door(key: Key, row: Option<&Row>) -> Option<(Key, Option<Row>)> {
+    let row = match (&key, row) {
+        (Key::Page(_) | Key::Address(_), _) => return None,
+        (_, Some(Row::Challenge(Challenge::Dns(_)))) => None,
+        (_, Some(Row::Routes(routes))) => {
+            let why = "it needs a later version of wsw";
+            Some(disable_if(routes, Route::needs_front_door, why))
+        }
+        (_, row) => row.cloned(),
+    };
+    Some((key, row))
+}
+
+/// Returns the row of these routes, in which some are disabled.
+pub(super) fn disable_if(routes: &[Arc<Route>], is_disabled: fn(&Route) -> bool, why: &str) -> Row {
+    let mut routes = routes.to_vec();
+    for route in routes.iter_mut().filter(|it| is_disabled(it)) {
+        Arc::make_mut(route).disable(why.into());
+    }
+    Row::Routes(routes)
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

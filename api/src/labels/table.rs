@@ -32,6 +32,7 @@ macro_rules! labels {
 }
 
 const DELIVERY: Option<Feature> = Some(Feature::Delivery);
+const FRONT_DOOR: Option<Feature> = Some(Feature::FrontDoor);
 const OPTIONS: Option<Feature> = Some(ServiceOptions);
 /// A boolean of a service. Versions 0.1.0 and 0.2.0 stored any value there, and a stored `wsw.stopped=1` must
 /// not stop its service at an upgrade. So these do not have the other spellings of [`Boolean`].
@@ -85,8 +86,9 @@ labels! {
         HTTP_ROUTE = "wsw.http.route": Text("a list such as shop.example.com,example.com/shop,*.example.com");
         /// Port of the tasks. Without it, that is the target of the only published TCP port, or else 80.
         HTTP_PORT = "wsw.http.port": Number(1, 65_535);
-        /// Protocol between gateway and tasks. gRPC needs `h2c`.
-        HTTP_PROTOCOL = "wsw.http.protocol": Choice(&["h2c", "http1"]), default: "http1";
+        /// Protocol between gateway and tasks. gRPC needs `h2c`. With `https`, the task's certificate is not
+        /// verified.
+        HTTP_PROTOCOL = "wsw.http.protocol": Choice(&["h2c", "http1", "https"]), default: "http1";
         /// Source of the certificate. Except with `off`, plain requests are redirected to HTTPS.
         HTTP_TLS = "wsw.http.tls": Text("auto, internal, secret:NAME or off"), default: "auto";
         /// This service's share of a route that several services have.
@@ -100,6 +102,15 @@ labels! {
         /// Requires a login from an `htpasswd` file (bcrypt, `$apr1$` or `{SHA}`). Tasks get
         /// `X-Forwarded-User`, and no password.
         HTTP_AUTH = "wsw.http.auth": Text("the name of a secret");
+        /// Asks this service about each request. Any answer but a success goes to the client instead.
+        HTTP_LOGIN = "wsw.http.login": Text("a URL such as http://SERVICE:4180/oauth2/auth"), feature: FRONT_DOOR;
+        /// Headers of the login's answer that tasks get, and that clients cannot send. Without it, these are
+        /// the user's name, address and groups as oauth2-proxy and Authelia name them.
+        HTTP_LOGIN_HEADERS = "wsw.http.login-headers": Text("a list such as X-User,X-Email"), feature: FRONT_DOOR;
+        /// Requests of each client on each node. Further ones get status 429.
+        HTTP_RATE = "wsw.http.rate": Text("a number for a time, such as 100/m or 5/10s"), feature: FRONT_DOOR;
+        /// HTML that the gateway sends when it answers with status 502 or 503 itself.
+        HTTP_ERROR_PAGE = "wsw.http.error-page": Text("the name of a config"), feature: FRONT_DOOR;
         /// Redirects to this URL, with the rest of the path and the query.
         HTTP_REDIRECT = "wsw.http.redirect": Text("a URL such as https://example.com");
         /// Sends text of 1 KiB or more with gzip.
@@ -125,7 +136,8 @@ labels! {
         /// With `keep`, tasks stay on a node that is offline, and the node restarts them. A label of the
         /// swarm changes the default.
         OFFLINE = "wsw.offline": Choice(&["replace", "keep"]), default: "replace";
-        /// With `disk`, nodes store the secrets of kept tasks, so that these start after a reboot.
+        /// With `disk`, nodes store the secrets of kept tasks and the keys of their routes, so that both work
+        /// after a reboot.
         OFFLINE_SECRETS = "wsw.offline.secrets": Choice(&["memory", "disk"]), default: "memory";
         /// Time after which a problem becomes an alert. A node can have this label, too.
         ALERT = "wsw.alert": Text("off, or a delay such as 10m");
@@ -207,7 +219,7 @@ labels! {
         /// Sets an environment variable to the content of one of the service's secrets.
         SECRET_ENV = "wsw.secret-env.": Text("the name or target of the secret"),
             suffix: "VARIABLE", feature: OPTIONS;
-        /// Marks the task of `wsw service run`, which sets this label.
+        /// Marks the task of `wsw service run`, and the copy of a job that the swarm runs. Both set it themselves.
         ONE_OFF = "wsw.one-off": Text("the name of the original service"), feature: Some(Compose);
     }
     Wasm {

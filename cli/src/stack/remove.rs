@@ -48,6 +48,7 @@ async fn remove(session: &Session, stack: &str, detach: bool) -> Result<Result<(
     // The tasks of `service run` use its networks and secrets.
     let is_one_off = |it: &Service| {
         let origin = it.spec().task().container().labels().get(ONE_OFF);
+        let origin = origin.or(it.spec().labels().get(ONE_OFF));
         origin.is_some_and(|name| services.iter().any(|own| own.spec().name() == name))
     };
     let mut one_offs: Vec<Service> = client

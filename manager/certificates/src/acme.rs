@@ -1,22 +1,26 @@
 //! Orders at an ACME authority (RFC 8555), and its advice on renewals (RFC 9773).
 //!
 //! Invariants: an order and its key are stored before anything else is done with them. The authority is
-//! told about a challenge only when the gateways have it.
+//! told about a challenge only when the gateways have it, or the servers of its domain.
 
 use crate::http::Client;
 use crate::job::{Job, now};
+use crate::records;
 use anyhow::{Context, Result, anyhow, bail};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use instant_acme::{
     Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
-    Identifier, NewAccount, NewOrder, OrderStatus, Problem,
+    ExternalAccountKey, Identifier, NewAccount, NewOrder, OrderStatus, Problem,
 };
 use rcgen::{CertificateParams, CustomExtension, DistinguishedName, KeyPair};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
 use std::time::Duration;
 use wsw_api::Time;
-use wsw_api::gateway::certificate::{Challenge, Issued, Order};
-use wsw_api::gateway::settings::Acme;
+use wsw_api::gateway::certificate::{Challenge, Issued, Order, hosts};
+use wsw_api::gateway::settings::{Acme, Solver};
 use wsw_api::payload::PayloadData;
+use wsw_api::payload::PayloadKind;
 use wsw_api::time::{Nanos, SECOND};
 use wsw_planner::gateway::certificates::{Cause, advised_renewal};
 
@@ -46,7 +50,7 @@ pub async fn issue(job: &mut Job<'_>, settings: &Acme) -> Result<Issued, (Cause,
     let attempt = async {
         let (account, stored) = account(job, &client, settings).await?;
         credentials = Some(stored);
-        complete(job, &account, &client, &settings.directory).await
+        complete(job, &account, &client, settings).await
     };
     let error = match attempt.await {
         Ok(issued) => return Ok(issued),
@@ -123,8 +127,9 @@ async fn account(
             terms_of_service_agreed: true,
             only_return_existing: false,
         };
+        let binding = binding(job, settings)?;
         let (_, credentials) = builder()
-            .create(&new, settings.directory.clone(), None)
+            .create(&new, settings.directory.clone(), binding.as_ref())
             .await?;
         Ok(serde_json::to_vec(&credentials)?)
     };
@@ -133,19 +138,43 @@ async fn account(
     Ok((account.await?, stored))
 }
 
+/// Returns the key that binds a new account to one that the user has at the authority.
+fn binding(job: &Job<'_>, settings: &Acme) -> Result<Option<ExternalAccountKey>> {
+    let Some((id, name)) = settings.key_id.as_ref().zip(settings.key_secret.as_ref()) else {
+        return Ok(None);
+    };
+    let view = job.manager.store();
+    let secret = view.payload_by_name(PayloadKind::Secret, name);
+    let secret = secret.with_context(|| format!("acme-key-secret: secret {name} not found"))?;
+    // Authorities show it in either alphabet of Base64.
+    let text = String::from_utf8_lossy(secret.spec.data.reveal());
+    let text = text
+        .trim()
+        .trim_end_matches('=')
+        .replace('+', "-")
+        .replace('/', "_");
+    let key = URL_SAFE_NO_PAD.decode(text).ok();
+    let key = key.with_context(|| format!("acme-key-secret: secret {name} is no key in Base64"))?;
+    Ok(Some(ExternalAccountKey::new(id.clone(), &key)))
+}
+
 /// Takes the order from whatever state it has to its certificate.
 async fn complete(
     job: &mut Job<'_>,
     account: &Account,
     client: &Client,
-    issuer: &str,
+    settings: &Acme,
 ) -> Result<Issued> {
+    let (issuer, solver) = (&settings.directory, settings.solver(&job.own.host));
     let (mut order, key) = open(job, account, issuer).await?;
     let (mut pause, mut is_announced) = (POLL_BACKOFF.0, false);
     for _ in 0..MAX_POLLS {
         match order.state().status {
             OrderStatus::Pending if !is_announced => {
-                announce(job, &mut order).await?;
+                match solver {
+                    Some(solver) => announce_in_dns(job, &mut order, solver, settings).await?,
+                    None => announce(job, &mut order).await?,
+                }
                 is_announced = true;
             }
             OrderStatus::Pending | OrderStatus::Processing => {}
@@ -162,7 +191,13 @@ async fn complete(
                 issued.check_at = Some(now());
                 return Ok(issued);
             }
-            OrderStatus::Invalid => bail!(Refused(refusal(&mut order).await)),
+            OrderStatus::Invalid => {
+                let reason = refusal(&mut order).await;
+                let missing = records::missing(&job.own.host, solver, settings).await;
+                bail!(Refused(
+                    missing.map(|it| it + "; ").unwrap_or_default() + &reason
+                ));
+            }
         }
         // Authorities ask for seconds, though most orders take less.
         let asked = client.retry_after().filter(|_| pause >= POLL_BACKOFF.1);
@@ -183,7 +218,7 @@ async fn open(
         let key = KeyPair::from_pem(str::from_utf8(stored.key.reveal())?)?;
         return Ok((account.order(stored.url.clone()).await?, key));
     }
-    let names = [Identifier::Dns(job.own.host.clone())];
+    let names = Vec::from_iter(hosts(&job.own.host).into_iter().map(Identifier::Dns));
     let mut new = NewOrder::new(&names);
     // A renewal is free of rate limits. Only its first order may say so.
     let advised =
@@ -220,6 +255,8 @@ async fn announce(job: &mut Job<'_>, order: &mut instant_acme::Order) -> Result<
         return Ok(());
     }
     let stored = job.own.order.as_ref().and_then(|it| it.challenge.clone());
+    // The domain may have been taken out of `acme-dns` meanwhile.
+    let stored = stored.filter(|it| !matches!(it, Challenge::Dns(_)));
     // One of the two ports may be closed to the authority.
     let refusals = job.own.failure.as_ref().map_or(0, |it| it.refusals);
     let uses_http = stored.as_ref().map_or(refusals.is_multiple_of(2), |it| {
@@ -258,23 +295,62 @@ async fn announce(job: &mut Job<'_>, order: &mut instant_acme::Order) -> Result<
     Ok(())
 }
 
+/// Publishes the TXT records of all open authorizations at once, and tells the authority to check them.
+async fn announce_in_dns(
+    job: &mut Job<'_>,
+    order: &mut instant_acme::Order,
+    solver: &Solver,
+    settings: &Acme,
+) -> Result<()> {
+    let mut values = Vec::new();
+    let mut all = order.authorizations();
+    while let Some(mut own) = all.next().await.transpose()? {
+        if own.status == AuthorizationStatus::Pending {
+            let offered = own.challenge(ChallengeType::Dns01);
+            let missing = || {
+                anyhow!(Refused(
+                    "the authority does not offer the challenge DNS-01".into()
+                ))
+            };
+            values.push(offered.ok_or_else(missing)?.key_authorization().dns_value());
+        }
+    }
+    let stored = &mut job.own.order.as_mut().context("no order")?.challenge;
+    if !matches!(stored, Some(Challenge::Dns(known)) if values.iter().all(|it| known.contains(it)))
+    {
+        *stored = Some(Challenge::Dns(values.clone()));
+        job.store().await?;
+    }
+    match solver {
+        Solver::Gateways(_) => job.confirmed().await,
+        Solver::Job(name) => records::publish(job, name, &values, settings).await?,
+    }
+    let mut all = order.authorizations();
+    while let Some(mut own) = all.next().await.transpose()? {
+        if own.status == AuthorizationStatus::Pending
+            && let Some(mut offered) = own.challenge(ChallengeType::Dns01)
+            && offered.status == ChallengeStatus::Pending
+        {
+            offered.set_ready().await?;
+        }
+    }
+    Ok(())
+}
+
 /// Finds out why an order is invalid.
 async fn refusal(order: &mut instant_acme::Order) -> String {
     let general = order.state().error.as_ref().map(describe);
     let mut all = order.authorizations();
-    let own = all.next().await.and_then(Result::ok);
-    let challenges = own.iter().flat_map(|it| &it.challenges);
-    let special = challenges
-        .filter_map(|it| it.error.as_ref())
-        .map(describe)
-        .next();
-    special
-        .or(general)
-        .unwrap_or_else(|| "the order has expired".into())
+    while let Some(Ok(own)) = all.next().await {
+        if let Some(problem) = own.challenges.iter().find_map(|it| it.error.as_ref()) {
+            return describe(problem);
+        }
+    }
+    general.unwrap_or_else(|| "the order has expired".into())
 }
 
-fn params(host: &str) -> Result<CertificateParams> {
-    let mut params = CertificateParams::new([host.to_owned()])?;
+fn params(name: &str) -> Result<CertificateParams> {
+    let mut params = CertificateParams::new(hosts(name))?;
     params.distinguished_name = DistinguishedName::new();
     Ok(params)
 }

@@ -1,10 +1,10 @@
-//! The stored state on which the work for one host goes on.
+//! The stored state on which the work for one certificate goes on.
 
 use anyhow::{Context, anyhow};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::Mutex;
 use wsw_api::control::Write;
-use wsw_api::gateway::certificate::{Certificate, Issued};
+use wsw_api::gateway::certificate::{Certificate, Issued, hosts};
 use wsw_api::payload::PayloadData;
 use wsw_api::time::SECOND;
 use wsw_api::{Result, Time};
@@ -26,7 +26,7 @@ pub fn now() -> Time {
 }
 
 pub struct Job<'a> {
-    manager: &'a Manager,
+    pub manager: &'a Manager,
     /// Held while credentials are made, so that an issuer gets one account.
     accounts: &'a Mutex<()>,
     pub own: Certificate,
@@ -106,7 +106,9 @@ impl<'a> Job<'a> {
             .map_err(|why| anyhow!(why))
             .context("the issued certificate")?;
         anyhow::ensure!(
-            read.names.contains(&self.own.host),
+            hosts(&self.own.host)
+                .iter()
+                .all(|host| read.names.contains(host)),
             "the issued certificate is for another host"
         );
         let time = |seconds: u64| Time(seconds.saturating_mul(SECOND));

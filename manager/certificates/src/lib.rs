@@ -2,17 +2,20 @@
 //!
 //! ```text
 //! planner's agenda ──► keep ──► job ─┬─► acme ──► http ──► authority
-//!        ▲                           └─► internal
+//!        ▲                           │     └──► records ──► a job of the user's, dns
+//!        │                           └─► internal
 //!        └────────── Raft ◄── each step
 //! ```
-//! Invariants: a host has one job at a time. Its writes name the version that it has read, so those of
+//! Invariants: a certificate has one job at a time. Its writes name the version that it has read, so those of
 //! a former leader are refused.
 //! Never: decides what is due (`wsw_planner::gateway::certificates`), logs a key.
 
 mod acme;
+mod dns;
 mod http;
 mod internal;
 mod job;
+mod records;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -70,7 +73,7 @@ pub async fn keep(manager: Manager) {
             });
             // An old state would keep replaced objects in memory.
             known.view = view.clone();
-            for (at, host, work) in agenda(&view, &known.hosts, &known.acme.directory) {
+            for (at, host, work) in agenda(&view, &known.hosts, &known.acme) {
                 if at > now() {
                     sleep = sleep.min(Duration::from_nanos(at.since(now())));
                     break;
@@ -79,11 +82,11 @@ pub async fn keep(manager: Manager) {
                 let orders = busy.values().filter(|is_order| **is_order).count();
                 if busy.len() < MAX_JOBS
                     && !(is_order && orders >= MAX_ORDERS)
-                    && !busy.contains_key(host)
+                    && !busy.contains_key(&host)
                 {
-                    busy.insert(host.to_owned(), is_order);
+                    busy.insert(host.clone(), is_order);
                     jobs.push(run(
-                        Job::new(&manager, &accounts, &view, host),
+                        Job::new(&manager, &accounts, &view, &host),
                         work,
                         known.acme.clone(),
                     ));
@@ -119,6 +122,10 @@ async fn run(mut job: Job<'_>, work: Work, settings: Acme) -> String {
 async fn attempt(job: &mut Job<'_>, work: Work, settings: &Acme) -> Result<()> {
     let (issuer, result) = match work {
         Work::Remove => return job.remove().await,
+        Work::Clean => {
+            Box::pin(records::clean(job)).await;
+            return job.store().await;
+        }
         Work::Check => {
             Box::pin(acme::ask_for_advice(job, settings)).await;
             return job.store().await;

@@ -25,6 +25,8 @@ pub struct Agenda {
     pub(crate) reports: Reports,
     /// Time at which a release is due.
     pub(crate) release_at: Option<Time>,
+    /// The same for the holders of floating addresses.
+    pub(crate) holders_at: Option<Time>,
 }
 
 impl Agenda {
@@ -85,7 +87,8 @@ impl Agenda {
     pub fn next_wake(&self) -> Option<Time> {
         let service = self.queue.first().map(|(at, _)| *at);
         let updates = self.backlogs.values().filter_map(|backlog| backlog.wake);
-        updates.chain(service).chain(self.release_at).min()
+        let others = [service, self.release_at, self.holders_at];
+        updates.chain(others.into_iter().flatten()).min()
     }
 
     /// True when there is something to plan.
@@ -101,6 +104,7 @@ impl Agenda {
             self.at.remove(&service);
             dirty.services.insert(service);
         }
+        dirty.holders = self.holders_at.take_if(|at| *at <= now).is_some();
         self.reports.since.get_or_insert(now);
         dirty.reports = self.reports.clone();
         dirty.backlogs = self.backlogs.clone();

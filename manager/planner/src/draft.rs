@@ -100,6 +100,7 @@ impl Draft {
         agenda.reports.prune(&self.copy);
         let plan = plan(&self.copy, &agenda.take(self.now), self.now, mint);
         agenda.absorb(&plan);
+        agenda.holders_at = crate::floating::next_check(&self.copy, self.now);
         for piece in &plan.pieces {
             self.piece(piece);
         }

@@ -31,11 +31,13 @@ pub mod encoding;
 pub mod feature_level;
 #[cfg(test)]
 mod fixture;
+pub mod floating;
 pub mod follow;
 #[cfg(test)]
 mod garbage;
 pub mod gateway;
 mod handover;
+pub mod job_call;
 mod joins;
 mod kept;
 pub mod keyvalue;

@@ -61,6 +61,9 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
     // Those whose problems are still there open again. The others are not worth a message.
     let alerts: Vec<_> = store.alerts().keys().map(|it| (it.clone(), None)).collect();
     changes.extend((!alerts.is_empty()).then_some(Change::SetAlerts(alerts)));
+    // A job may have moved an address elsewhere since the backup.
+    let holders = Vec::from_iter(store.holders().keys().map(|address| (*address, None)));
+    changes.extend((!holders.is_empty()).then_some(Change::SetHolders(holders)));
     changes
 }
 

@@ -10,6 +10,7 @@ use wsw_api::payload::PayloadKind;
 use wsw_api::time::SECOND;
 use wsw_planner::Store;
 use wsw_planner::gateway::Routing;
+use wsw_planner::gateway::certificates::Stored;
 use wsw_worker::Worker;
 use wsw_x509::Served;
 
@@ -38,15 +39,15 @@ pub(super) async fn requests(page: &mut Page, worker: Option<&Worker>) {
 }
 
 pub(super) fn certificates(page: &mut Page, store: &Store) {
-    let wanted = Routing::of(store).certificates();
+    let routing = Routing::of(store);
+    let wanted = routing.certificates();
+    let stored = |host: &str, source: &Tls| Stored::of(store, host, source, &routing.settings.acme);
     let expiry = |host: &str, source: &Tls| match source {
         Tls::Secret(name) => {
             let secret = store.payload_by_name(PayloadKind::Secret, name)?;
             Some(Served::read(secret.spec.data.reveal()).ok()?.not_after)
         }
-        Tls::Auto | Tls::Internal => {
-            Some(store.certificate(host)?.issued.as_ref()?.not_after.0 / SECOND)
-        }
+        Tls::Auto | Tls::Internal => Some(stored(host, source).issued?.not_after.0 / SECOND),
     };
     let ends = wanted
         .iter()
@@ -55,8 +56,8 @@ pub(super) fn certificates(page: &mut Page, store: &Store) {
     let ordered = wanted
         .iter()
         .filter(|(_, source)| !matches!(source, Tls::Secret(_)));
-    let failures = ordered.map(|(host, _)| {
-        let failure = store.certificate(host).and_then(|it| it.failure.as_ref());
+    let failures = ordered.map(|(host, source)| {
+        let failure = stored(host, source).failure();
         (host.as_str(), failure.map_or(0, |it| it.attempts))
     });
     page.values(&CERTIFICATE_FAILURES, failures);

@@ -438,6 +438,7 @@ impl Node {
         self.workers.send_replace(None);
         self.managers.send_replace(None);
         if let Some(member) = member {
+            member.worker.gateway().hand_over_addresses().await;
             member.unlink();
             let goodbye = async {
                 member.worker.clone().stop().await;

@@ -272,6 +272,7 @@ impl Node {
                 let keep = || async move {
                     tokio::join!(
                         wsw_certificates::keep(manager.clone()),
+                        Box::pin(wsw_manager::job_calls::move_addresses(manager.clone())),
                         wsw_alerts::keep(manager.clone()),
                         Box::pin(super::delivery::keep(node.clone(), manager.clone())),
                         swarm_backups::keep(node, manager),

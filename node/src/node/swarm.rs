@@ -243,6 +243,12 @@ impl Node {
         self.workers.send_replace(None);
         self.managers.send_replace(None);
         self.trust.send_replace(None);
+        member
+            .worker
+            .gateway()
+            .floating
+            .hand_over(wsw_ingress::floating::Rest::Goes)
+            .await;
         member.unlink();
         member.worker.clone().leave().await;
         member.wait_for_goodbye().await;

@@ -6,6 +6,7 @@
 //! local             networks of this node: the default bridge, other bridges, macvlan
 //! overlay           networks of the swarm, and DNS for all networks
 //! net_shim          the process that carries packets and connections
+//! floating          addresses of the swarm that this node has for a while
 //! firewall          the rules of the host's namespace
 //! kernel            namespaces, netlink, conntrack
 //! ```
@@ -14,6 +15,7 @@
 
 pub mod etc_files;
 mod firewall;
+pub mod floating;
 mod interface;
 mod kernel;
 mod local;

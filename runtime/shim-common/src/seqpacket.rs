@@ -15,10 +15,13 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use tokio::io::Interest;
 use tokio::net::UnixStream;
-use wsw_api::overlay::shim::MAX_DESCRIPTORS;
+use wsw_api::{gateway, overlay};
 
 /// Size of the daemon's send buffer. A message may be short, but each counts as a whole page.
 const BUFFER: usize = 1 << 20;
+/// Descriptors in the largest message of any contract.
+const MAX_DESCRIPTORS: usize = gateway::shim::MAX_LISTENERS;
+const _: () = assert!(overlay::shim::MAX_DESCRIPTORS <= MAX_DESCRIPTORS);
 /// The kernel's limit of descriptors in one message. A receiver takes only [`MAX_DESCRIPTORS`].
 const SCM_MAX_FD: usize = 253;
 

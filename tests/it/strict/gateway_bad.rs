@@ -231,7 +231,7 @@ fn routes_wait_for_old_managers_and_reach_tasks_of_old_workers() {
     cluster.join(&cluster.workers[0]);
     let mut site = Site {
         cluster,
-        _net: net,
+        net,
         kind: Kind::Wasm,
     };
     let flags = "route=a.org tls=off --constraint=node.role==worker";

@@ -2,24 +2,30 @@
 //!
 //! Invariant: at the limit of the process, clients wait in the kernel's backlog.
 
-use crate::connection;
-use crate::peer::Peer;
+use crate::connection::{self, FIRST_REQUEST_TIMEOUT};
+use crate::dns;
+use crate::peer::{self, Peer};
+use crate::proxy_header::{self, Origin};
+use crate::request::is_trusted;
 use crate::shared::Shared;
 use parking_lot::Mutex;
 use rustix::process::{Resource, getrlimit};
 use socket2::{Socket, TcpKeepalive};
 use std::collections::HashMap;
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 use wsw_api::gateway::shim::Listener;
+use wsw_api::spec::Protocol;
 
 /// Connections of clients, if the process has three descriptors for each.
 const MAX_CONNECTIONS: usize = 32_768;
@@ -41,7 +47,7 @@ pub struct Acceptor {
 /// Socket that accepts until this is dropped.
 pub struct Listening {
     pub listener: Listener,
-    pub socket: Arc<TcpListener>,
+    pub socket: OwnedFd,
     _accepting: AbortOnDropHandle<()>,
 }
 
@@ -71,48 +77,92 @@ impl Acceptor {
     }
 
     pub fn listen(self: &Arc<Self>, listener: Listener, socket: OwnedFd) -> io::Result<Listening> {
-        let socket = Socket::from(socket);
-        // Connections inherit both.
-        socket.set_tcp_nodelay(true)?;
-        socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
-        let socket = Arc::new(TcpListener::from_std(socket.into())?);
-        let port = socket.local_addr()?.port();
-        if listener.is_tls {
-            self.shared.https_port.store(port, Relaxed);
-        }
-        let accepting = self.clone().accept(socket.clone(), listener.is_tls, port);
+        let (copy, open) = (Socket::from(socket.try_clone()?), &self.shared.open);
+        let accepting = if listener.dns == Some(Protocol::Udp) {
+            open.spawn(dns::serve_udp(
+                self.shared.clone(),
+                UdpSocket::from_std(copy.into())?,
+            ))
+        } else {
+            // Connections inherit both.
+            copy.set_tcp_nodelay(true)?;
+            copy.set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+            let copy = TcpListener::from_std(copy.into())?;
+            let port = copy.local_addr()?.port();
+            if listener.is_tls {
+                self.shared.https_port.store(port, Relaxed);
+            }
+            open.spawn(self.clone().accept(copy, Listener { port, ..listener }))
+        };
         Ok(Listening {
             listener,
             socket,
-            _accepting: AbortOnDropHandle::new(self.shared.open.spawn(accepting)),
+            _accepting: AbortOnDropHandle::new(accepting),
         })
     }
 
-    async fn accept(self: Arc<Self>, socket: Arc<TcpListener>, is_tls: bool, port: u16) {
+    async fn accept(self: Arc<Self>, socket: TcpListener, listener: Listener) {
         while let Ok(room) = self.room.clone().acquire_owned().await {
             let Ok((stream, client)) = socket.accept().await else {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             };
-            let address = client.ip().to_canonical();
-            if let Some(admission) = self.admit(address, room) {
-                let held = Box::new((admission, self.shared.open.token()));
-                let peer = Peer::new(self.shared.clone(), address, (is_tls, port), held);
-                tokio::spawn(connection::serve(
-                    stream,
-                    is_tls.then(|| self.tls.clone()),
-                    peer,
-                ));
-            }
+            let (address, open) = (client.ip().to_canonical(), self.shared.open.token());
+            tokio::spawn(self.clone().serve(stream, address, listener, (room, open)));
         }
     }
 
-    fn admit(self: &Arc<Self>, address: IpAddr, room: OwnedSemaphorePermit) -> Option<Admission> {
-        let network = match address {
-            IpAddr::V4(_) => address,
-            IpAddr::V6(own) => Ipv6Addr::from_bits(own.to_bits() >> 64 << 64).into(),
+    async fn serve(
+        self: Arc<Self>,
+        mut stream: TcpStream,
+        mut address: IpAddr,
+        mut listener: Listener,
+        (room, open): (OwnedSemaphorePermit, TaskTrackerToken),
+    ) {
+        let (is_proxy, has_header) = {
+            let settings = &self.shared.table.read().settings;
+            (
+                is_trusted(settings, address),
+                settings.proxy_protocol && listener.dns.is_none(),
+            )
         };
-        let is_trusted = crate::request::is_trusted(&self.shared.table.read().settings, address);
+        let mut is_relayed = false;
+        if is_proxy && has_header {
+            match Box::pin(timeout(
+                FIRST_REQUEST_TIMEOUT,
+                proxy_header::read(&mut stream),
+            ))
+            .await
+            {
+                Ok(Some(Origin::Balancer)) => {}
+                Ok(Some(Origin::Client(client, port))) => {
+                    (address, listener.port, is_relayed) =
+                        (client, port.unwrap_or(listener.port), true);
+                }
+                Ok(None) | Err(_) => return,
+            }
+        }
+        let Some(admission) = self.admit(address, is_proxy && !is_relayed, room) else {
+            return;
+        };
+        if listener.dns.is_some() {
+            return Box::pin(dns::serve_tcp(&self.shared, stream)).await;
+        }
+        let (place, held) = (
+            (listener.is_tls, listener.port),
+            Box::new((admission, open)),
+        );
+        let peer = Peer::new(self.shared.clone(), (address, is_relayed), place, held);
+        connection::serve(stream, listener.is_tls.then(|| self.tls.clone()), peer).await;
+    }
+
+    fn admit(
+        self: &Arc<Self>,
+        address: IpAddr,
+        is_trusted: bool,
+        room: OwnedSemaphorePermit,
+    ) -> Option<Admission> {
+        let network = peer::network(address);
         let mut clients = self.clients.lock();
         let count = clients.entry(network).or_default();
         (*count < self.client_limit || is_trusted).then(|| {

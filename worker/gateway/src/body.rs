@@ -122,8 +122,10 @@ impl Body for Payload {
 pub struct Refusal(pub StatusCode, pub &'static str);
 
 impl From<Refusal> for Response<Payload> {
-    fn from(Refusal(status, why): Refusal) -> Self {
-        text(status, format!("{why}\n"))
+    fn from(refusal: Refusal) -> Self {
+        let mut response = text(refusal.0, format!("{}\n", refusal.1));
+        response.extensions_mut().insert(refusal);
+        response
     }
 }
 

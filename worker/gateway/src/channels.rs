@@ -9,13 +9,16 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::RwLock;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::os::fd::AsFd;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::oneshot;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use wsw_api::NodeId;
 use wsw_api::gateway::route::Target;
 use wsw_api::gateway::shim::Channel;
@@ -32,6 +35,8 @@ const MAX_STREAMS: usize = 100;
 /// Bytes of a response in HTTP/2 that wait for a slow client. The connection's window has room for those
 /// of all its streams, so that one never holds up another.
 const STREAM_WINDOW: u32 = 512 << 10;
+/// Time limit of a handshake of TLS with a task. A server that speaks plain HTTP may never answer it.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub struct Channels {
     node: NodeId,
@@ -97,7 +102,7 @@ impl Channels {
                 Ok(Some((HandoverOutcome::Full, _))) => return None,
                 Ok(Some((HandoverOutcome::None, _)) | None) | Err(_) => continue,
             };
-            let port = target.port;
+            let port = (target.port, target.is_tls);
             return Some(Connection {
                 sender,
                 port,
@@ -110,14 +115,44 @@ impl Channels {
     }
 }
 
-/// Begins to speak HTTP on a socket.
+/// Begins to speak the target's protocol on a socket.
 async fn open(
     socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     lease: Option<UnixStream>,
     target: &Target,
     task: &Arc<Task>,
 ) -> Option<(Sender, InUse)> {
-    let sender = if target.is_h2c {
+    let sender = match target.is_tls {
+        true => Box::pin(async { speak(secure(socket).await?, false).await }).await?,
+        false => speak(socket, target.is_h2c).await?,
+    };
+    let (in_use, unused) = oneshot::channel();
+    tokio::spawn(watch(task.clone(), lease, unused));
+    Some((sender, Arc::new(in_use)))
+}
+
+/// Makes the handshake of TLS. It names no server, because a connection carries requests for any host.
+async fn secure<S: AsyncRead + AsyncWrite + Unpin>(socket: S) -> Option<Box<TlsStream<S>>> {
+    static CONNECTOR: LazyLock<Option<TlsConnector>> = LazyLock::new(|| {
+        let config = wsw_x509::client(wsw_x509::Verifier::any_server(), None);
+        Some(Arc::new(config.ok()?).into())
+    });
+    let handshake = CONNECTOR
+        .as_ref()?
+        .connect(IpAddr::from([0; 4]).into(), socket);
+    Some(Box::new(
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake)
+            .await
+            .ok()?
+            .ok()?,
+    ))
+}
+
+async fn speak(
+    socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+    is_h2c: bool,
+) -> Option<Sender> {
+    Some(if is_h2c {
         let mut builder = http2::Builder::new(TokioExecutor::new());
         let handshake = builder
             .max_header_list_size(MAX_RESPONSE_HEAD)
@@ -147,10 +182,7 @@ async fn open(
         let (sender, driver) = handshake.await.ok()?;
         tokio::spawn(driver.with_upgrades());
         Sender::Http1(sender)
-    };
-    let (in_use, unused) = oneshot::channel();
-    tokio::spawn(watch(task.clone(), lease, unused));
-    Some((sender, Arc::new(in_use)))
+    })
 }
 
 /// Looks after the pool while one of its connections exists, and holds the lease of that one.

@@ -22,8 +22,8 @@ use wsw_shim_common::linger::Lingering;
 const MAX_HEAD: u32 = 64 << 10;
 /// Concurrent streams of one HTTP/2 connection.
 const MAX_STREAMS: u32 = 250;
-/// Time limit for the handshake, and again for the head of the first request.
-const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for a PROXY header, for the handshake, and for the head of the first request.
+pub const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Least time limit for the head of a further request, above the minute of common load balancers. A
 /// connection is checked at this interval, so it gets up to twice as long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);

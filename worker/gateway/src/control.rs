@@ -62,9 +62,7 @@ impl Control {
             }),
             Command::Listeners => {
                 let listening = self.listening.lock();
-                let copies = listening
-                    .iter()
-                    .map(|it| it.socket.as_fd().try_clone_to_owned());
+                let copies = listening.iter().map(|it| it.socket.try_clone());
                 sockets = copies.collect::<io::Result<_>>()?;
                 Answer::Listeners(listening.iter().map(|it| it.listener).collect())
             }

@@ -125,7 +125,12 @@ pub async fn send(
             continue;
         };
         let task = &assignment.task;
-        let idle = (task.pool).take(target.port, target.is_h2c, is_repeatable, Instant::now());
+        let idle = (task.pool).take(
+            (target.port, target.is_tls),
+            target.is_h2c,
+            is_repeatable,
+            Instant::now(),
+        );
         let is_new = idle.is_none();
         let connection = match idle {
             None => Box::pin(shared.channels.connect(target, task)).await,

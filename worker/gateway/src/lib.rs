@@ -3,8 +3,9 @@
 //! ```text
 //! daemon ── control ──► table, channels, listening sockets
 //! client ── accept ──► connection ──► proxy ──► request ──► middleware ──► forward ──► task
-//!                      tls            visit                 auth           balance, pool, channels
-//!                                     access_log            compress
+//!           │          tls            visit                 auth, rate     balance, pool, channels
+//!           │          proxy_header   access_log            compress, error_pages
+//!           └──► dns (the challenges of certificates)
 //! ```
 //! Invariants: it keeps serving while the daemon is away. Bodies are streamed, and never timed
 //! out. Keys are in memory only.
@@ -19,6 +20,8 @@ mod channels;
 mod compress;
 mod connection;
 mod control;
+mod dns;
+mod error_pages;
 mod forward;
 mod headers;
 mod middleware;
@@ -26,6 +29,8 @@ mod outcomes;
 mod peer;
 mod pool;
 mod proxy;
+mod proxy_header;
+mod rate;
 mod request;
 mod shared;
 mod socket;

@@ -2,10 +2,11 @@
 
 use crate::body::{self, Payload, Refusal};
 use crate::compress::{self, Gzip};
-use crate::forward;
+use crate::error_pages::Question;
 use crate::headers::{self, value};
 use crate::request::Checked;
 use crate::shared::Shared;
+use crate::{forward, peer};
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,7 +14,10 @@ use wsw_api::gateway::route::{BasicAuth, ForwardAuth, HeaderChanges, Middleware}
 
 const FORBIDDEN: Refusal = Refusal(StatusCode::FORBIDDEN, "this address has no access");
 const UNAUTHORIZED: Refusal = Refusal(StatusCode::UNAUTHORIZED, "a user and a password are needed");
-
+const TOO_MANY: Refusal = Refusal(
+    StatusCode::TOO_MANY_REQUESTS,
+    "too many requests from this address",
+);
 const NO_VERDICT: Refusal = Refusal(
     StatusCode::SERVICE_UNAVAILABLE,
     "the address of the login is not valid",
@@ -38,17 +42,24 @@ pub enum Later<'a> {
     Compress {
         is_accepted: bool,
     },
+    Errors(Box<Question<'a>>),
 }
 
 /// True for a step that keeps clients out.
 pub fn is_guard(step: &Middleware) -> bool {
-    matches!(step, Middleware::Allow(_) | Middleware::BasicAuth(_))
+    matches!(
+        step,
+        Middleware::Allow(_)
+            | Middleware::BasicAuth(_)
+            | Middleware::ForwardAuth(_)
+            | Middleware::RateLimit(_)
+    )
 }
 
-/// Passes a request through one step.
+/// Passes a request through one step of the route with this name.
 pub async fn pass<'a>(
     shared: &Shared,
-    step: &'a Middleware,
+    (route, step): (&str, &'a Middleware),
     request: &mut Checked,
 ) -> Result<Option<Later<'a>>, Answer> {
     let target = request.target();
@@ -58,6 +69,23 @@ pub async fn pass<'a>(
         Middleware::Allow(_) => return Err(FORBIDDEN.into()),
         Middleware::BasicAuth(auth) => basic_auth(shared, auth, request).await?,
         Middleware::ForwardAuth(auth) => forward_auth(shared, auth, request).await?,
+        Middleware::RateLimit(rate) => {
+            let client = (route, peer::network(request.client));
+            if let Err(wait) = shared.rates.admit(client, *rate, shared.rates.now()) {
+                let mut answer = Answer::from(TOO_MANY);
+                let seconds = wait.as_secs() + u64::from(wait.subsec_nanos() > 0);
+                answer
+                    .0
+                    .headers_mut()
+                    .insert(header::RETRY_AFTER, seconds.into());
+                return Err(answer);
+            }
+        }
+        Middleware::Errors(errors) => {
+            return Ok(Some(Later::Errors(Box::new(Question::new(
+                errors, request,
+            )))));
+        }
         Middleware::Redirect { prefix, url } => {
             let rest = target.as_str().strip_prefix(prefix).unwrap_or_default();
             return Err(redirect(request, format!("{url}{rest}"), true));
@@ -111,9 +139,12 @@ pub async fn pass<'a>(
 }
 
 impl Later<'_> {
-    pub fn finish(self, response: Response<Payload>) -> Response<Payload> {
+    pub async fn finish(self, shared: &Shared, response: Response<Payload>) -> Response<Payload> {
         let (mut head, mut body) = response.into_parts();
         match self {
+            Self::Errors(question) => {
+                return Box::pin(question.ask(shared, Response::from_parts(head, body))).await;
+            }
             Self::Headers {
                 changes,
                 origin,

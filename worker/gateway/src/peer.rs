@@ -2,7 +2,7 @@
 
 use crate::shared::Shared;
 use http::HeaderValue;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tokio::sync::Notify;
@@ -11,10 +11,20 @@ use tokio::sync::Notify;
 /// costs a connection to a task (CVE-2023-44487).
 const MAX_CANCELLED: u64 = 500;
 
+/// Returns what counts as one client for limits: an IPv4 address, or an IPv6 /64 network.
+pub fn network(address: IpAddr) -> IpAddr {
+    match address {
+        IpAddr::V4(_) => address,
+        IpAddr::V6(own) => Ipv6Addr::from_bits(own.to_bits() >> 64 << 64).into(),
+    }
+}
+
 pub struct Peer {
     pub shared: Arc<Shared>,
     pub address: IpAddr,
     pub is_tls: bool,
+    /// A balancer has named the address with the PROXY protocol, and passes on what the client writes.
+    pub is_relayed: bool,
     /// The address, and the port to which it has connected.
     pub address_text: HeaderValue,
     pub port_text: HeaderValue,
@@ -35,7 +45,7 @@ impl Peer {
     /// `held` is dropped after the connection and its last request.
     pub fn new(
         shared: Arc<Shared>,
-        address: IpAddr,
+        (address, is_relayed): (IpAddr, bool),
         (is_tls, port): (bool, u16),
         held: Box<dyn Send + Sync>,
     ) -> Arc<Self> {
@@ -43,6 +53,7 @@ impl Peer {
             shared,
             address,
             is_tls,
+            is_relayed,
             address_text: crate::headers::value(address.to_string()),
             port_text: port.into(),
             is_http2: AtomicBool::new(false),

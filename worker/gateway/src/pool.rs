@@ -29,7 +29,8 @@ pub type InUse = Arc<tokio::sync::oneshot::Sender<()>>;
 
 pub struct Connection {
     pub sender: Sender,
-    pub port: u16,
+    /// The port, and whether TLS is spoken there.
+    pub port: (u16, bool),
     /// Number of flushes before it was opened.
     pub generation: u64,
     pub in_use: InUse,
@@ -61,7 +62,7 @@ impl Pool {
     /// Takes the connection that was used last.
     pub fn take(
         &self,
-        port: u16,
+        port: (u16, bool),
         is_h2c: bool,
         is_repeatable: bool,
         now: Instant,

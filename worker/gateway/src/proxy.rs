@@ -5,6 +5,7 @@
 
 use crate::balance::Service;
 use crate::body::{self, Payload, Refusal};
+use crate::error_pages;
 use crate::forward::{self, NO_RESPONSE, NO_TASK};
 use crate::headers::{self, Fields};
 use crate::middleware::{self, Answer};
@@ -67,6 +68,9 @@ pub async fn handle(
             *response
         }
     };
+    if let Some(page) = visit.error_page() {
+        error_pages::show(&peer.shared, page, &mut response);
+    }
     *response.version_mut() = Version::HTTP_11;
     visit.status = Some(response.status());
     if let Some(client) = upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
@@ -208,12 +212,12 @@ async fn serve(
     plan: Plan,
     visit: &mut Visit,
 ) -> Response<Payload> {
-    let mut later = Vec::new();
+    let (mut later, route) = (Vec::new(), plan.entry.route.name.as_str());
     let served = async {
         for guard in &plan.guards {
             // A guard may remove the password, which the next one needs.
             let password = request.head.headers.get(header::AUTHORIZATION).cloned();
-            Box::pin(middleware::pass(&peer.shared, guard, &mut request)).await?;
+            Box::pin(middleware::pass(&peer.shared, (route, guard), &mut request)).await?;
             let mut own = plan.entry.route.middlewares.iter();
             let is_needed = own.any(|it| matches!(**it, Middleware::BasicAuth(_)));
             if let Some(password) = password.filter(|_| is_needed) {
@@ -221,14 +225,17 @@ async fn serve(
             }
         }
         for step in &plan.entry.route.middlewares {
-            later.extend(Box::pin(middleware::pass(&peer.shared, step, &mut request)).await?);
+            later.extend(
+                Box::pin(middleware::pass(&peer.shared, (route, step), &mut request)).await?,
+            );
         }
         Ok(exchange(peer, (request, body), &plan, visit).await?)
     };
-    let response = served.await.unwrap_or_else(|Answer(response)| *response);
-    later
-        .into_iter()
-        .rfold(response, |response, step| step.finish(response))
+    let mut response = served.await.unwrap_or_else(|Answer(response)| *response);
+    while let Some(step) = later.pop() {
+        response = step.finish(&peer.shared, response).await;
+    }
+    response
 }
 
 async fn exchange(

@@ -33,7 +33,7 @@ const NO_TUNNEL: Refusal = Refusal(StatusCode::METHOD_NOT_ALLOWED, "this is no f
 const MAX_HOST: usize = 253;
 /// Stands for a client that a trusted proxy names by something else than an address. The proxy's own
 /// address would pass the allow lists of a private network.
-const UNKNOWN_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+pub const UNKNOWN_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 pub struct Checked {
     pub head: request::Parts,
@@ -119,7 +119,8 @@ impl Checked {
     }
 
     fn name_client(&mut self, peer: &Peer, settings: &Serving) {
-        let (fields, is_proxy) = (&mut self.head.headers, is_trusted(settings, peer.address));
+        let is_proxy = !peer.is_relayed && is_trusted(settings, peer.address);
+        let fields = &mut self.head.headers;
         headers::remove_if(fields, |name| {
             let mut claims = ["x-forwarded-", "x-real-ip", "forwarded"].into_iter();
             claims.any(|it| headers::begins_alike(name, it)) && (!is_proxy || name.contains('_'))
@@ -226,7 +227,12 @@ mod tests {
             request = request.header(*name, *value);
         }
         let shared = Arc::new(Shared::new(Default::default()));
-        let peer = Peer::new(shared, from.parse().unwrap(), (false, 80), Box::new(()));
+        let peer = Peer::new(
+            shared,
+            (from.parse().unwrap(), false),
+            (false, 80),
+            Box::new(()),
+        );
         let settings = Serving {
             trusted_proxies: wsw_api::shim::Ranges::parse("10.0.0.0/8").unwrap().into(),
             ..Serving::default()

@@ -16,6 +16,7 @@ use wsw_api::gateway::route::{Facts, Route, Rule, Schemes};
 use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::shim::RouteCounts;
 use wsw_api::gateway::table::{Changes, Key, Row, ServiceRow};
+use wsw_api::id::PayloadId;
 use wsw_api::payload::PayloadData;
 use wsw_api::session::MAX_LOADS;
 use wsw_api::{ServiceId, TaskId};
@@ -66,6 +67,7 @@ pub struct Table {
     services: HashMap<ServiceId, Known>,
     certificates: HashMap<String, Certificate>,
     challenges: HashMap<String, Challenge>,
+    pages: HashMap<PayloadId, PayloadData>,
 }
 
 impl Table {
@@ -111,6 +113,7 @@ impl Table {
             .chain(self.routes.keys().copied().map(Key::Routes))
             .chain(self.certificates.keys().cloned().map(Key::Certificate))
             .chain(self.challenges.keys().cloned().map(Key::Challenge))
+            .chain(self.pages.keys().copied().map(Key::Page))
     }
 
     fn known(&mut self, id: ServiceId) -> &mut Known {
@@ -145,7 +148,9 @@ impl Table {
                 drop(self.challenges.insert(host, it))
             }
             (Key::Challenge(host), _) => drop(self.challenges.remove(&host)),
-            (Key::Settings | Key::Confirm, _) => {}
+            (Key::Page(id), Some(Row::Page(page))) => drop(self.pages.insert(id, page)),
+            (Key::Page(id), _) => drop(self.pages.remove(&id)),
+            (Key::Settings | Key::Confirm | Key::Address(_), _) => {}
         }
     }
 
@@ -258,6 +263,10 @@ impl Table {
         self.challenges.get(host)
     }
 
+    pub fn page(&self, id: PayloadId) -> Option<PayloadData> {
+        self.pages.get(&id).cloned()
+    }
+
     /// Reports about the updates that are judged, of the services that have had requests.
     pub fn requests(&self) -> Vec<(ServiceId, Requests)> {
         let judged = (self.services.iter())
@@ -308,14 +317,10 @@ mod tests {
     fn routes(service: u8, list: &str) -> (Key, Option<Row>) {
         let service = ServiceId::from_bytes([service; 16]);
         let labels = [("wsw.http.route", list), ("wsw.http.tls", "off")];
-        let owner = Owner {
-            service,
-            labels: &labels
-                .map(|(name, value)| (name.into(), value.into()))
-                .into(),
-            port: 80,
-            secret: &|_| None,
-        };
+        let labels = labels
+            .map(|(name, value)| (name.into(), value.into()))
+            .into();
+        let owner = Owner::alone(service, &labels);
         let routes = labels::routes(owner).unwrap().into_iter().map(Arc::new);
         (Key::Routes(service), Some(Row::Routes(routes.collect())))
     }

@@ -39,7 +39,7 @@ impl ResolvesServerCert for Resolver {
         }
         match table.challenge(host)? {
             Challenge::TlsAlpn(pem) => Some(Arc::new(Served::read(pem.reveal()).ok()?.key)),
-            Challenge::Http { .. } => None,
+            Challenge::Http { .. } | Challenge::Dns(_) => None,
         }
     }
 }

@@ -91,6 +91,10 @@ impl Visit {
         self.route = Some((entry.clone(), log_id(host)));
     }
 
+    pub fn error_page(&self) -> Option<wsw_api::id::PayloadId> {
+        self.route.as_ref()?.0.route.error_page
+    }
+
     /// Counts it as a request in flight at this service.
     pub fn load(&mut self, service: &Arc<Service>) {
         service.begin(self.begun);

@@ -19,6 +19,7 @@ mod choice;
 mod dialer;
 #[cfg(test)]
 mod fixture;
+pub mod floating;
 pub mod gateway;
 mod handover;
 mod networks;

@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+use wsw_api::gateway::{self, table::Key};
 use wsw_api::offline::Offline;
 use wsw_api::overlay::{TableChange, TaskRow};
 use wsw_api::payload::PayloadKind;
@@ -55,6 +56,10 @@ impl Tasks {
         frame.complete
             || !(frame.tasks.is_empty() && frame.removed.is_empty())
             || !(frame.volumes.is_empty() && frame.removed_volumes.is_empty())
+            || frame
+                .gateway
+                .iter()
+                .any(|(key, _)| !matches!(key, Key::Task(..) | Key::Challenge(_) | Key::Confirm))
             || !(table.networks.is_empty() && table.services.is_empty())
             || table.tasks.iter().any(|row| row.node == self.context.node)
     }
@@ -87,6 +92,10 @@ impl Tasks {
                 .map(|volumes| volumes.claimed())
                 .unwrap_or_default();
         }
+        let services = self
+            .kept()
+            .map(|entry| (entry.task.service, entry.task.offline));
+        all.routes = self.context.gateway.kept(&services.collect());
         self.disk.keep(all);
     }
 
@@ -97,6 +106,9 @@ impl Tasks {
             restarts: BTreeMap::new(),
             hidden: BTreeSet::new(),
         };
+        if let Some(stored) = self.disk.kept() {
+            self.context.gateway.restore(stored.routes.table());
+        }
         if self.kept().next().is_none() {
             return outage;
         }
@@ -239,6 +251,21 @@ impl Tasks {
             .filter(|entry| serves(entry))
             .map(|entry| entry.task.service)
             .collect();
+
+        let mut routed = BTreeMap::<ServiceId, Vec<_>>::new();
+        for entry in self.kept() {
+            let row = gateway::table::TaskRow {
+                node: own,
+                slot: entry.task.slot,
+                shim: None,
+                template: Some(entry.task.template),
+            };
+            let tasks = routed.entry(entry.task.service).or_default();
+            tasks.extend(serves(entry).then_some((entry.task.id, row)));
+        }
+        for (service, tasks) in routed {
+            self.context.gateway.prefer(service, &tasks);
+        }
 
         let mut change = TableChange::default();
         for row in self.context.networks.table().tasks() {

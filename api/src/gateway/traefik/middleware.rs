@@ -1,11 +1,15 @@
 //! Traefik's middlewares.
 
-use super::options::{Options, Result, header_text, token};
-use crate::gateway::route::{BasicAuth, ForwardAuth, HeaderChanges, Middleware, Target};
+use super::options::{Options, Result};
+use crate::gateway::header::{header_name, header_text, token};
+use crate::gateway::route::{
+    BasicAuth, Errors, ForwardAuth, HeaderChanges, Middleware, Rate, Target,
+};
 use crate::gateway::{Pattern, htpasswd, path};
 use crate::id::ServiceId;
 use crate::payload::PayloadData;
 use crate::shim::Ranges;
+use crate::values;
 
 /// Options of `headers` that switch a response header on.
 const SWITCHES: [(&str, &str, &str); 3] = [
@@ -26,8 +30,6 @@ const VALUES: [(&str, &str); 7] = [
     ("permissionspolicy", "permissions-policy"),
     ("featurepolicy", "feature-policy"),
 ];
-/// Headers that frame a message: only the gateway sets them.
-const FRAMING: [&str; 2] = ["content-length", "transfer-encoding"];
 
 pub(super) enum Definition {
     Steps(Vec<Middleware>),
@@ -35,10 +37,12 @@ pub(super) enum Definition {
     Chain(Vec<String>),
 }
 
-/// Reads one middleware. `service` finds a service by the host of a URL.
+/// Reads one middleware. `service` finds a service by the host of a URL, and `balancer` one of Traefik's
+/// by its name.
 pub(super) fn parse(
     mut all: Options<'_>,
     service: &dyn Fn(&str) -> Option<ServiceId>,
+    balancer: &dyn Fn(&str) -> Result<Target>,
 ) -> Result<Definition> {
     let first = all.0.keys().next().and_then(|name| name.split('.').next());
     let kind = first.unwrap_or_default().to_owned();
@@ -50,6 +54,8 @@ pub(super) fn parse(
         "chain" => Definition::Chain(options.list("middlewares")),
         "basicauth" => one(Middleware::BasicAuth(basic_auth(options)?)),
         "forwardauth" => one(Middleware::ForwardAuth(forward_auth(options, service)?)),
+        "ratelimit" => Definition::Steps(Vec::from_iter(rate(options)?.map(Middleware::RateLimit))),
+        "errors" => one(Middleware::Errors(errors(options, balancer)?)),
         "ipallowlist" | "ipwhitelist" => {
             let text = options.require("sourcerange")?;
             let ranges = Ranges::parse(text).map(|ranges| Middleware::Allow(ranges.into()));
@@ -92,13 +98,6 @@ fn prefix(text: &str) -> Result<String> {
     path.ok_or_else(|| format!("{text:?} is no path that begins with /"))
 }
 
-fn header_name(name: &str) -> Result<String> {
-    match token(name)?.to_ascii_lowercase() {
-        name if FRAMING.contains(&name.as_str()) => Err(format!("the header {name} cannot be set")),
-        name => Ok(name),
-    }
-}
-
 fn header_names(options: &mut Options<'_>, name: &str) -> Result<Vec<String>> {
     options
         .list(name)
@@ -122,27 +121,46 @@ fn forward_auth(
     options: &mut Options<'_>,
     service: &dyn Fn(&str) -> Option<ServiceId>,
 ) -> Result<ForwardAuth> {
-    let address = options.require("address")?;
-    let wrong = || "address: use http://SERVICE:PORT/PATH with a service of the swarm".to_owned();
-    let rest = address.strip_prefix("http://");
-    let rest = rest.filter(|it| it.bytes().all(|byte| byte.is_ascii_graphic()));
-    let rest = rest.ok_or_else(wrong)?;
-    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let (name, port) = authority.split_once(':').unwrap_or((authority, "80"));
+    let auth = ForwardAuth::parse(options.require("address")?, service)
+        .map_err(|_| "address: use http://SERVICE:PORT/PATH with a service of the swarm")?;
     // The headers of untrusted clients are gone by then, and the answer is not buffered.
     options.take("trustforwardheader");
     options.take("maxresponsebodysize");
     Ok(ForwardAuth {
-        target: Target {
-            service: service(name).ok_or_else(wrong)?,
-            port: port.parse().map_err(|_| wrong())?,
-            is_h2c: false,
-            sticky: None,
-        },
-        authority: authority.to_owned(),
-        path: format!("/{}", path.trim_start_matches('/')),
         request_headers: header_names(options, "authrequestheaders")?,
         response_headers: header_names(options, "authresponseheaders")?,
+        ..auth
+    })
+}
+
+/// None for an average of zero, which is no limit.
+fn rate(options: &mut Options<'_>) -> Result<Option<Rate>> {
+    let average: u64 = options.parse("average")?.unwrap_or(0);
+    let burst: u32 = options.parse("burst")?.unwrap_or(1);
+    let text = options.take("period").unwrap_or("1");
+    let period = values::duration(text).or_else(|| values::duration(&format!("{text}s")));
+    let period = period.ok_or_else(|| format!("period: {text:?} is not valid"))?;
+    Ok(period.checked_div(average).map(|interval| Rate {
+        interval: interval.max(1),
+        burst: burst.max(1),
+    }))
+}
+
+fn errors(options: &mut Options<'_>, balancer: &dyn Fn(&str) -> Result<Target>) -> Result<Errors> {
+    let range = |text: &String| {
+        let (from, to) = text.split_once('-').unwrap_or((text, text));
+        (from.parse().ok().zip(to.parse().ok()))
+            .ok_or_else(|| format!("status: {text:?} is not valid"))
+    };
+    let query = options.take("query").unwrap_or("/");
+    if !query.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!("query: {query:?} is not valid"));
+    }
+    let statuses = options.list("status");
+    Ok(Errors {
+        statuses: statuses.iter().map(range).collect::<Result<_>>()?,
+        target: balancer(options.require("service")?)?,
+        path: format!("/{}", query.trim_start_matches('/')),
     })
 }
 

@@ -8,6 +8,7 @@ mod rule;
 #[cfg(test)]
 mod tests;
 
+use super::header::{header_text, token};
 use super::host;
 use super::route::{
     Cookie, DEFAULT_WEIGHT, MAX_SERVICE_ROUTES, Matcher, Middleware, Route, Rule, Schemes, Target,
@@ -17,7 +18,7 @@ use super::settings::Traefik;
 use crate::automation::STACK;
 use crate::id::ServiceId;
 use middleware::Definition;
-use options::{Options, Result, header_text, token};
+use options::{Options, Result};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -181,6 +182,7 @@ impl<'a> Translator<'a> {
             middlewares: Vec::new(),
             target: self.target(service, options.take("service")),
             weight: DEFAULT_WEIGHT,
+            error_page: None,
         };
         options.take("rulesyntax");
         options.below("observability");
@@ -261,7 +263,8 @@ impl<'a> Translator<'a> {
             let found = self.find(user, &name, |all| &all.middlewares);
             let definition = found.and_then(|(owner, options)| {
                 let stack = self.services.get(&owner).and_then(|it| it.stack);
-                middleware::parse(options, &|host| (self.find_service)(stack, host))
+                let service = |host: &str| (self.find_service)(stack, host);
+                middleware::parse(options, &service, &|name| self.target(owner, Some(name)))
             });
             match definition.map_err(|why| format!("middleware {name}: {why}"))? {
                 Definition::Steps(own) => steps.extend(own.into_iter().map(Arc::new)),
@@ -298,11 +301,10 @@ fn balancer(
     let mut options = all.below("loadbalancer");
     all.finish()?;
     let port = options.parse("server.port")?.or(only_port);
-    let is_h2c = match options.take("server.scheme").unwrap_or("http") {
-        "http" => false,
-        "h2c" => true,
-        other => return Err(format!("the scheme {other} is not supported")),
-    };
+    let scheme = options.take("server.scheme").unwrap_or("http");
+    if !["http", "h2c", "https"].contains(&scheme) {
+        return Err(format!("the scheme {scheme} is not supported"));
+    }
     if options.parse("passhostheader")? == Some(false) {
         return Err("passhostheader=false is not supported".into());
     }
@@ -313,8 +315,9 @@ fn balancer(
     Ok(Target {
         service,
         port: port.ok_or("the option loadbalancer.server.port is missing")?,
-        is_h2c,
+        is_h2c: scheme == "h2c",
         sticky,
+        is_tls: scheme == "https",
     })
 }
 

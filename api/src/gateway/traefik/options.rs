@@ -55,20 +55,3 @@ impl<'a> Options<'a> {
         }
     }
 }
-
-/// Checks the name of a header or cookie.
-pub(super) fn token(name: &str) -> Result<String> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    match !name.is_empty() && name.bytes().all(is_allowed) {
-        true => Ok(name.to_owned()),
-        false => Err(format!("{name:?} is not a valid name")),
-    }
-}
-
-/// Checks a text that becomes part of a header.
-pub(super) fn header_text(text: &str) -> Result<String> {
-    match text.contains(char::is_control) {
-        true => Err(format!("{text:?} contains a control character")),
-        false => Ok(text.to_owned()),
-    }
-}

@@ -72,10 +72,18 @@ fn what_is_not_understood_disables_the_route() {
             "api@internal",
         ),
         (
-            "http.services.web.loadbalancer.server.scheme=https".into(),
-            "scheme https",
+            "http.services.web.loadbalancer.server.scheme=ftp".into(),
+            "scheme ftp",
         ),
-        (middleware("ratelimit.average=1"), "kind ratelimit"),
+        (middleware("inflightreq.amount=1"), "kind inflightreq"),
+        (
+            middleware("ratelimit.sourcecriterion.requesthost=true"),
+            "sourcecriterion",
+        ),
+        (
+            middleware("errors.service=pages"),
+            "service pages: no label",
+        ),
         (middleware("chain.middlewares=m"), "more than 64"),
         (middleware("basicauth.users=ann:secret"), "entry 1"),
         (middleware("headers.allowedhosts=a"), "allowedhosts"),
@@ -96,6 +104,25 @@ fn what_is_not_understood_disables_the_route() {
             .target
             .is_ok()
     );
+}
+
+#[test]
+fn a_rate_is_an_average_for_a_period() {
+    for (options, interval, burst) in [
+        ("average=100", 10, 1),
+        ("average=6 period=1m burst=3", 10_000, 3),
+        ("average=1 period=2", 2_000, 1),
+    ] {
+        let labels = options.split(' ');
+        let labels = labels.map(|it| format!(" http.middlewares.m.ratelimit.{it}"));
+        let route = route(&format!(
+            "http.routers.web.middlewares=m{}",
+            String::from_iter(labels)
+        ));
+        let interval = interval * crate::time::MILLISECOND;
+        let rate = crate::gateway::route::Rate { interval, burst };
+        assert_eq!(*route.middlewares[0], Middleware::RateLimit(rate));
+    }
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::{
 };
 
 use serde_json::{Map, Value, json};
-use wsw_api::labels::{self, BACKUP_SECRET, HTTP_AUTH, HTTP_TLS};
+use wsw_api::labels::{self, BACKUP_SECRET, HTTP_AUTH, HTTP_ERROR_PAGE, HTTP_TLS};
 
 use super::{
     dotenv, entries, forms::Origin, items, short::default, take, texts, variables::Variables,
@@ -53,8 +53,7 @@ pub(super) fn project(model: &mut Value, origin: &Origin<'_>) -> Result<(), Stri
                 "services.{name}.depends_on: there is no service {other}, or its profile is not active"
             ));
         }
-        let named = label_secrets(model, own).map(|key| ("secrets", key));
-        let all = uses(own).into_iter().chain(named);
+        let all = uses(own).into_iter().chain(label_payloads(model, own));
         used.extend(all.map(|(section, key)| (section, key.to_owned(), name)));
     }
     let project = model["name"].as_str().unwrap_or_default().to_owned();
@@ -104,31 +103,36 @@ fn uses(service: &Value) -> Vec<(&'static str, &str)> {
     all
 }
 
-/// Returns the name of the secret that a label refers to. It is the end of the label's value.
-pub fn secret_in<'a>(label: &str, value: &'a Value) -> Option<&'a str> {
+/// Returns the section and the name of the secret or config that a label refers to. The name is the end of the
+/// label's value.
+pub fn payload_in<'a>(label: &str, value: &'a Value) -> Option<(&'static str, &'a str)> {
     match labels::find(label)?.name {
-        BACKUP_SECRET | HTTP_AUTH => value.as_str(),
-        HTTP_TLS => value.as_str()?.strip_prefix("secret:"),
+        BACKUP_SECRET | HTTP_AUTH => Some(("secrets", value.as_str()?)),
+        HTTP_TLS => Some(("secrets", value.as_str()?.strip_prefix("secret:")?)),
+        HTTP_ERROR_PAGE => Some(("configs", value.as_str()?)),
         _ => None,
     }
 }
 
-/// Returns the keys of the project's secrets that the labels of a service and of its volumes name.
-pub fn label_secrets<'a>(model: &'a Value, service: &'a Value) -> impl Iterator<Item = &'a str> {
+/// Returns the sections and keys of the project's secrets and configs that the labels of a service and of its
+/// volumes name.
+pub fn label_payloads<'a>(
+    model: &'a Value,
+    service: &'a Value,
+) -> impl Iterator<Item = (&'static str, &'a str)> {
     let volumes =
         items(&service["volumes"]).filter_map(|it| model["volumes"].get(it["source"].as_str()?));
     let named = volumes.chain([service, &service["deploy"]]);
     let named = named.flat_map(|owner| entries(&owner["labels"]));
-    let named = named.filter_map(|(label, value)| secret_in(label, value));
+    let named = named.filter_map(|(label, value)| payload_in(label, value));
     // By its key, or by its whole name.
     let project = model["name"].as_str().unwrap_or_default();
-    named.filter_map(move |given| {
+    named.filter_map(move |(section, given)| {
         let is_meant = |(key, secret): &(&String, &Value)| {
             *key == given || secret["name"] == given || format!("{project}_{key}") == given
         };
-        entries(&model["secrets"])
-            .find(is_meant)
-            .map(|it| it.0.as_str())
+        let found = entries(&model[section]).find(is_meant);
+        found.map(|it| (section, it.0.as_str()))
     })
 }
 

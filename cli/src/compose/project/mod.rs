@@ -24,7 +24,7 @@ use std::{
 
 use serde_json::Value;
 
-pub use complete::{label_secrets, secret_in};
+pub use complete::{label_payloads, payload_in};
 pub use short::IS_RELATIVE;
 use variables::Variables;
 

@@ -31,7 +31,7 @@ pub(super) use paths::{Earlier, ProjectPath};
 use crate::compose::{
     convert::{self, Namespace},
     fields::is_zero,
-    project::{Project, entries, label_secrets, secret_in, take},
+    project::{Project, entries, label_payloads, payload_in, take},
 };
 
 /// A project as the daemon takes it.
@@ -233,7 +233,7 @@ impl Translation<'_> {
                     "networks" => self.network(&mut moved)?,
                     "volumes" => {
                         moved.keep(&["driver", "driver_opts"]);
-                        self.name_secrets(moved.to.get_mut("labels"));
+                        self.name_payloads(moved.to.get_mut("labels"));
                     }
                     _ => self.payload(&mut moved)?,
                 }
@@ -243,14 +243,14 @@ impl Translation<'_> {
         Ok(())
     }
 
-    /// Replaces the keys of secrets in labels by the secrets' names, if they have names of their own.
-    fn name_secrets(&self, labels: Option<&mut Value>) {
+    /// Replaces the keys of secrets and configs in labels by their names, if they have names of their own.
+    fn name_payloads(&self, labels: Option<&mut Value>) {
         for (label, value) in labels.and_then(Value::as_object_mut).into_iter().flatten() {
-            let Some(key) = secret_in(label, value) else {
+            let Some((section, key)) = payload_in(label, value) else {
                 continue;
             };
             let usual = Namespace(&self.project.name).scope(key);
-            let own = self.project.model["secrets"][key]["name"].as_str();
+            let own = self.project.model[section][key]["name"].as_str();
             let prefix = value.as_str().and_then(|text| text.strip_suffix(key));
             if let Some((prefix, name)) = prefix.zip(own.filter(|name| *name != usual)) {
                 *value = format!("{prefix}{name}").into();
@@ -298,9 +298,10 @@ impl Translation<'_> {
             let mut used: BTreeSet<String> = references
                 .filter_map(|it| Some(it["source"].as_str()?.to_owned()))
                 .collect();
-            for (key, _) in entries(&self.config["services"]).filter(|_| section == "secrets") {
+            for (key, _) in entries(&self.config["services"]) {
                 let model = &self.project.model;
-                used.extend(label_secrets(model, &model["services"][key]).map(str::to_owned));
+                let named = label_payloads(model, &model["services"][key]);
+                used.extend(named.filter(|it| it.0 == section).map(|it| it.1.to_owned()));
             }
             if let Some(all) = self.config[section].as_object_mut() {
                 all.retain(|key, _| used.contains(key));

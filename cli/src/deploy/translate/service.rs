@@ -91,7 +91,7 @@ impl Translation<'_> {
         let pull = pull_policy(&mut moved)?;
         self.dependencies(&mut moved)?;
         self.networks(key, &mut moved)?;
-        self.name_secrets(moved.to.pointer_mut("/deploy/labels"));
+        self.name_payloads(moved.to.pointer_mut("/deploy/labels"));
         self.mounts(&mut moved)?;
         let seccomp = host::options(&mut moved, &self.project.directory)?;
         let [update_overlaps, rollback_overlaps] = ["update_config", "rollback_config"]

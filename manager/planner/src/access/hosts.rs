@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use wsw_api::access::{Grant, Kind, Name, nearest_stack, stack_of};
 use wsw_api::gateway::labels::{self, Owner};
 use wsw_api::gateway::route::{Route, Rule, Tls};
-use wsw_api::gateway::{DEFAULT_PORT, host, traefik};
+use wsw_api::gateway::{host, traefik};
 use wsw_api::spec::ServiceSpec;
 
 fn whole(host: &str) -> Grant {
@@ -111,12 +111,7 @@ impl Asks<'_> {
         }
         let (view, own) = (self.view, &self.spec.annotations.labels);
         let foreign = LazyCell::new(|| foreign_hosts(view, stack));
-        let owner = Owner {
-            service: Default::default(),
-            labels: own,
-            port: DEFAULT_PORT,
-            secret: &|_| None,
-        };
+        let owner = Owner::alone(Default::default(), own);
         let routes = labels::routes(owner).unwrap_or_else(|error| {
             self.add("route", Ask::Refused(error.message));
             Vec::new()

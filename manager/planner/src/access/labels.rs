@@ -10,6 +10,7 @@ use wsw_api::automation::Automation;
 use wsw_api::host_labels::SERVICE;
 use wsw_api::labels::{self, Id, Labels, PREFIX};
 use wsw_api::outbound::Outbound;
+use wsw_api::payload::PayloadKind;
 use wsw_api::volume::NAMED;
 use wsw_api::volume::transfer::PROJECT_PATH;
 use wsw_api::{hooks, shim, values};
@@ -65,10 +66,11 @@ impl Asks<'_> {
             },
             Id::ONE_OFF => self.uses(field, Kind::Service, value),
             Id::AFTER => self.dependencies(field, all),
-            Id::HTTP_AUTH => self.route_secret(field, value.trim()),
+            Id::HTTP_AUTH => self.route_payload(field, PayloadKind::Secret, value.trim()),
+            Id::HTTP_ERROR_PAGE => self.route_payload(field, PayloadKind::Config, value.trim()),
             Id::HTTP_TLS => {
                 if let Some(name) = value.trim().strip_prefix("secret:") {
-                    self.route_secret(field, name);
+                    self.route_payload(field, PayloadKind::Secret, name);
                 }
             }
             Id::BACKUP_TO => self.add(field, Ask::Grant(Grant::backup_to(value))),
@@ -76,7 +78,7 @@ impl Asks<'_> {
                 let name = backups::secret_name(self.view, self.spec, value);
                 self.uses(field, Kind::Secret, &name);
             }
-            // `hosts` checks the routes.
+            // `hosts` checks the routes, and they find only logins that the stack may use.
             Id::HTTP_ROUTE
             | Id::HTTP_PORT
             | Id::HTTP_PROTOCOL
@@ -85,6 +87,9 @@ impl Asks<'_> {
             | Id::HTTP_STRIP
             | Id::HTTP_ALLOW
             | Id::HTTP_REDIRECT
+            | Id::HTTP_LOGIN
+            | Id::HTTP_LOGIN_HEADERS
+            | Id::HTTP_RATE
             | Id::HTTP_COMPRESS => {}
             // These concern the service's own tasks, ports, secrets and volumes.
             Id::SCALE_TARGET
@@ -150,12 +155,8 @@ impl Asks<'_> {
         }
     }
 
-    fn route_secret(&mut self, field: &str, name: &str) {
-        let found = gateway::secret(self.view, self.spec, name);
-        self.uses(
-            field,
-            Kind::Secret,
-            found.map_or(name, |secret| secret.name()),
-        );
+    fn route_payload(&mut self, field: &str, kind: PayloadKind, name: &str) {
+        let found = gateway::payload(self.view, self.spec, kind, name);
+        self.uses(field, kind.into(), found.map_or(name, |it| it.name()));
     }
 }

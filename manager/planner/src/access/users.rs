@@ -11,6 +11,7 @@ use wsw_api::access::{Grant, Kind, Name, Role, User, stack_of};
 use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::error::{Error, Result};
+use wsw_api::gateway::certificate;
 use wsw_api::id::{PayloadId, ServiceId};
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadKind, PayloadSpec, VERSION_OF};
@@ -93,10 +94,11 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         Write::SetValue { key, .. } => check.recorded(Kind::Store, &key.store).map(drop),
         Write::RemoveKeyValueStore { name } => check.recorded(Kind::Store, name).map(drop),
         Write::RenewCertificate { host } => {
-            let is_own = user
-                .stacks
-                .iter()
-                .any(|stack| has_whole_host(view, stack, host));
+            // The certificate of a domain is that of all its hosts.
+            let acme = view.gateway_settings().unwrap_or_default().acme;
+            let hosts = certificate::hosts(&acme.order_for(host).0);
+            let has_all = |stack: &String| hosts.iter().all(|it| has_whole_host(view, stack, it));
+            let is_own = user.stacks.iter().any(has_all);
             (is_own.then_some(()))
                 .ok_or_else(|| Error::not_found(format!("no route has the host {host}")))
         }
@@ -131,6 +133,7 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         | Write::ChangeGrants { .. }
         | Write::RemoveGrants { .. }
         | Write::SetFollowed { .. }
+        | Write::EndAddressMove { .. }
         | Write::SetAccess(_) => needs(Role::Admin),
     }
 }

@@ -1,17 +1,22 @@
-//! Checks of routes and of the gateway's settings, and writes to certificates.
+//! Checks of routes and of the gateway's settings, and the leader's writes to certificates and addresses.
 
 use super::Decision;
 use crate::Store;
-use crate::gateway::{Routing, certificates, has_labels, secret};
+use crate::gateway::{Routing, certificates, has_labels, payload as find_payload};
 use crate::refusal::{invalid, out_of_sequence};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use wsw_api::control::Write;
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
+use wsw_api::floating::Holder;
 use wsw_api::gateway::certificate::Certificate;
 use wsw_api::gateway::labels;
-use wsw_api::gateway::route::Rule;
+use wsw_api::gateway::route::{Rule, Tls};
 use wsw_api::gateway::settings::{CONFIG, Settings};
+use wsw_api::id::NodeId;
+use wsw_api::labels::HTTP_TLS;
 use wsw_api::object::Service;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind, PayloadSpec};
 use wsw_api::spec::{PortConfig, Protocol, PublishMode, ServiceSpec};
@@ -25,19 +30,38 @@ pub(super) fn check_service(
 ) -> Result<Vec<String>> {
     check_ports(view, old, spec)?;
     let labels = &spec.annotations.labels;
-    if !has_labels(spec) || old.is_some_and(|old| old.spec.annotations.labels == *labels) {
+    let is_same = |old: &Service| {
+        old.spec.annotations.labels == *labels
+            && old.spec.task.host_network == spec.task.host_network
+    };
+    if !has_labels(spec) || old.is_some_and(is_same) {
         return Ok(Vec::new());
     }
     if labels::has_routes(labels) {
         view.require(Feature::Gateway)?;
     }
+    if labels::needs_front_door(labels) {
+        view.require(Feature::FrontDoor)?;
+    }
     let id = old.map(|old| old.id).unwrap_or_default();
     let mut routing = Routing::with(view, Some((id, spec)));
+    let sources = routing.certificates();
     let mut own = routing.services.remove(&id).unwrap_or_default();
     for route in &own.routes {
-        // A middleware of Traefik may be defined by a service that is created next.
+        let has_no_issuer = |host: &String| {
+            let is_ordered =
+                certificates::order(host, &Tls::Auto, &routing.settings.acme).is_some();
+            route.tls == Some(Tls::Auto) && sources.get(host) == Some(&Tls::Auto) && !is_ordered
+        };
+        // A login, or a middleware of Traefik, may belong to a service that is created next.
         match (&route.target, &route.rule) {
+            (_, Rule::Prefix { host, .. }) if has_no_issuer(host) => own.errors.push(format!(
+                "label {HTTP_TLS}: the wildcard {host} needs secret:NAME, internal or off, or its domain in acme-dns of the config {CONFIG}"
+            )),
             (Ok(_), _) => {}
+            (Err(why), Rule::Prefix { .. }) if why.ends_with(labels::NO_LOGIN) => {
+                own.warnings.push(format!("route {} is disabled: {why}", route.name));
+            }
             (Err(why), Rule::Prefix { .. }) => own.errors.push(why.clone()),
             (Err(why), Rule::Traefik { .. }) => own.warnings.push(format!("disabled {why}")),
         }
@@ -82,24 +106,59 @@ pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec)
             || view.services().any(|it| view.is_routed(&it.spec))
     };
     if kind == PayloadKind::Config && spec.annotations.name == CONFIG && is_meant() {
-        Settings::parse(spec.data.reveal()).map_err(|error| invalid(error.message))?;
+        let settings =
+            Settings::parse(spec.data.reveal()).map_err(|error| invalid(error.message))?;
+        if Settings::needs_front_door(spec.data.reveal()) {
+            view.require(Feature::FrontDoor)?;
+        }
+        for own in view.nodes().map(|node| &node.description) {
+            if let Ok(address) = own.addr.parse().map(|it: SocketAddr| it.ip())
+                && settings.addresses.contains_key(&address)
+            {
+                return Err(invalid(format!(
+                    "config {CONFIG}: addresses: {address} belongs to node {}; choose one that no machine has",
+                    own.hostname
+                )));
+            }
+        }
     }
     Ok(())
 }
 
-/// Refuses the removal of a secret that a route names.
+/// Refuses the removal of a secret or config that a route names.
 pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
     let names_it = |service: &&Arc<Service>| {
-        let mut names = labels::secrets(&service.spec.annotations.labels);
-        names.any(|name| secret(view, &service.spec, name).is_some_and(|it| it.id == payload.id))
+        let names = labels::payloads(&service.spec.annotations.labels);
+        let mut found =
+            names.filter_map(|(kind, name)| find_payload(view, &service.spec, kind, name));
+        found.any(|it| it.id == payload.id)
     };
     match view.services().find(names_it) {
         None => Ok(()),
         Some(user) => Err(invalid(format!(
-            "secret '{}' is in use by the following service: {}",
+            "{} '{}' is in use by the following service: {}",
+            payload.kind.as_str(),
             payload.name(),
             user.name()
         ))),
+    }
+}
+
+/// Decides about a write of the leader, or about a renewal.
+pub(super) fn handle(view: &Store, write: &Write) -> Result<Decision> {
+    match write {
+        Write::PutCertificate(new) => set_certificate(view, (&new.host, new.version), Some(new)),
+        Write::RemoveCertificate { host, version } => set_certificate(view, (host, *version), None),
+        Write::RenewCertificate { host } => renew(view, host),
+        Write::SetIssuer { issuer, old, new } => {
+            set_issuer(view, issuer, old.as_ref(), new.as_ref())
+        }
+        Write::EndAddressMove {
+            address,
+            node,
+            failure,
+        } => end_address_move(view, *address, *node, failure.as_ref()),
+        _ => Err(Error::internal("this write does not concern the gateway")),
     }
 }
 
@@ -114,7 +173,7 @@ fn decide(view: &Store, is_current: bool, change: Change) -> Result<Decision> {
 }
 
 /// Replaces or removes the certificate of this version: a former leader's work is refused.
-pub(super) fn set_certificate(
+fn set_certificate(
     view: &Store,
     (host, version): (&str, u64),
     new: Option<&Certificate>,
@@ -124,26 +183,25 @@ pub(super) fn set_certificate(
     decide(view, stored == version, change)
 }
 
-pub(super) fn renew(view: &Store, host: &str) -> Result<Decision> {
-    let wanted = Routing::of(view).certificates();
-    let issuer = wanted
-        .get(host)
-        .and_then(|it| certificates::issuer(host, it, ""));
-    if issuer.is_none() {
+fn renew(view: &Store, host: &str) -> Result<Decision> {
+    let routing = Routing::of(view);
+    let source = routing.certificates().remove(host);
+    let order = source.and_then(|it| certificates::order(host, &it, &routing.settings.acme));
+    let Some((name, _)) = order else {
         return Err(Error::not_found(format!(
             "no route has the host {host} with a certificate that wsw orders"
         )));
-    }
+    };
     let mut own = view
-        .certificate(host)
+        .certificate(&name)
         .map(|it| (**it).clone())
         .unwrap_or_default();
     own.issued.iter_mut().for_each(|it| it.renew_at = Time(0));
     own.failure.iter_mut().for_each(|it| it.retry_at = Time(0));
-    set_certificate(view, (host, own.version), Some(&own))
+    set_certificate(view, (&name, own.version), Some(&own))
 }
 
-pub(super) fn set_issuer(
+fn set_issuer(
     view: &Store,
     issuer: &str,
     old: Option<&PayloadData>,
@@ -151,4 +209,23 @@ pub(super) fn set_issuer(
 ) -> Result<Decision> {
     let change = Change::SetIssuer(issuer.to_owned(), new.cloned());
     decide(view, view.issuer(issuer) == old, change)
+}
+
+fn end_address_move(
+    view: &Store,
+    address: IpAddr,
+    node: NodeId,
+    failure: Option<&String>,
+) -> Result<Decision> {
+    let old = view.holders().get(&address).filter(|it| it.node == node);
+    let new = old.map(|old| Holder {
+        is_moved: failure.is_none(),
+        failure: failure.cloned(),
+        ..old.clone()
+    });
+    decide(
+        view,
+        old.is_some(),
+        Change::SetHolders(vec![(address, new)]),
+    )
 }

@@ -131,16 +131,11 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::WriteValues { node, batch } => keyvalue::write(view, *node, batch),
         Write::SetValue { key, value } => keyvalue::set(view, key, value.as_ref()),
         Write::RemoveKeyValueStore { name } => keyvalue::remove_store(view, name),
-        Write::PutCertificate(new) => {
-            gateway::set_certificate(view, (&new.host, new.version), Some(new))
-        }
-        Write::RemoveCertificate { host, version } => {
-            gateway::set_certificate(view, (host, *version), None)
-        }
-        Write::RenewCertificate { host } => gateway::renew(view, host),
-        Write::SetIssuer { issuer, old, new } => {
-            gateway::set_issuer(view, issuer, old.as_ref(), new.as_ref())
-        }
+        Write::PutCertificate(_)
+        | Write::RemoveCertificate { .. }
+        | Write::RenewCertificate { .. }
+        | Write::SetIssuer { .. }
+        | Write::EndAddressMove { .. } => gateway::handle(view, write),
         Write::StageRelease {
             release,
             parts,

@@ -258,7 +258,7 @@ impl AssignmentSet {
         tables.send_endpoints(self.endpoints_seen, frames);
         self.endpoints_seen = tables.endpoints.last();
         if let Some(seen) = &mut self.gateway_seen {
-            let changes = tables.gateway.since(*seen);
+            let changes = tables.gateway.since(*seen, self.level);
             changes.iter().for_each(|rows| frames.share(rows));
             *seen = tables.gateway.rows.last();
         }

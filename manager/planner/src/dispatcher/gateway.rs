@@ -1,17 +1,25 @@
-//! Table of the gateways: routes, the running tasks behind them, certificates and challenges.
+//! Table of the gateways: routes, the running tasks behind them, certificates, challenges, error pages
+//! and floating addresses.
 //!
 //! Owns: the derivation of the rows from the store, and which nodes have confirmed the challenges.
 //! Invariant: routes are derived again only when a spec, a secret or a config has changed.
 
 use super::encoded::{EncodedDifferences, Form};
 use super::rows::Rows;
+use crate::floating;
+use crate::gateway::certificates::Stored;
 use crate::gateway::{Routing, has_labels};
 use crate::store::{ChangeSet, Store, has_gateway};
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::discriminant;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
+use wsw_api::feature::Feature;
 use wsw_api::gateway::route::Tls;
-use wsw_api::gateway::settings::Serving;
-use wsw_api::gateway::table::{Changes, Key, Row, ServiceRow, ServiceState, TaskRow};
+use wsw_api::gateway::settings::{Serving, Settings};
+use wsw_api::gateway::table::{
+    Changes, Key, Row, ServiceRow, ServiceState, TaskRow, before_front_door,
+};
 use wsw_api::id::{NodeId, ServiceId, TaskId};
 use wsw_api::payload::PayloadKind;
 use wsw_api::session::tables::{EncodedRows, TableRows};
@@ -24,7 +32,8 @@ const MAX_BYTES: usize = 512 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct GatewayTable {
     pub(super) rows: Rows<Key, Row>,
-    encoded: EncodedDifferences,
+    /// For nodes below the level of [`Feature::FrontDoor`], and for the others.
+    encoded: [EncodedDifferences; 2],
     /// Specs of all services, as they were last seen.
     specs: BTreeMap<ServiceId, Arc<ServiceSpec>>,
     /// Some service has labels for the gateway.
@@ -32,6 +41,7 @@ pub(super) struct GatewayTable {
     /// Services that routes lead to.
     pub(super) targets: BTreeSet<ServiceId>,
     hosts: BTreeMap<String, Tls>,
+    settings: Settings,
     /// Raft index of the latest challenge, and the nodes that may lack it.
     challenged: u64,
     unconfirmed: BTreeSet<NodeId>,
@@ -41,6 +51,7 @@ impl GatewayTable {
     pub(super) fn fill(&mut self, view: &Store) {
         self.specs = view.services().map(|it| (it.id, it.spec.clone())).collect();
         self.derive(view);
+        self.addresses(view);
     }
 
     /// Updates the rows. Returns the services that have become targets, or have ceased to be.
@@ -59,6 +70,9 @@ impl GatewayTable {
             true => self.derive(view),
             false => BTreeSet::new(),
         };
+        if touched.holders || touched.cluster || !touched.payloads.is_empty() {
+            self.addresses(view);
+        }
         if self.targets.is_empty() {
             return retargeted;
         }
@@ -72,8 +86,18 @@ impl GatewayTable {
         for id in &services & &self.targets {
             self.service(view, id);
         }
-        for host in &touched.certificates {
-            self.host(view, host);
+        for name in &touched.certificates {
+            self.challenge(view, name);
+            let hosts = match name.strip_prefix('.') {
+                Some(domain) => self
+                    .hosts
+                    .keys()
+                    .filter(|it| it.ends_with(domain))
+                    .cloned()
+                    .collect(),
+                None => vec![name.clone()],
+            };
+            hosts.iter().for_each(|host| self.host(view, host));
         }
         retargeted
     }
@@ -83,6 +107,12 @@ impl GatewayTable {
         self.is_used = self.specs.values().any(|spec| has_labels(spec));
         let targets = std::mem::replace(&mut self.targets, routing.targets());
         let hosts = std::mem::replace(&mut self.hosts, routing.certificates());
+        let pages = routing.routes().filter_map(|(_, route)| {
+            let page = view.payload(&route.error_page?)?;
+            Some((Key::Page(page.id), Row::Page(page.spec.data.clone())))
+        });
+        self.replace(Key::Page(Default::default()), pages.collect());
+        self.settings = routing.settings;
         let mut services = routing.services;
         for id in &targets | &self.targets {
             let routes = services.remove(&id).map(|own| own.routes);
@@ -97,9 +127,12 @@ impl GatewayTable {
         for host in hosts.into_keys().chain(self.hosts.clone().into_keys()) {
             self.host(view, &host);
         }
+        for own in view.certificates() {
+            self.challenge(view, &own.host);
+        }
         let serving = Row::Settings(Serving {
             webhooks: view.sources().map(|source| source.id).collect(),
-            ..routing.settings.serving
+            ..self.settings.serving.clone()
         });
         self.rows
             .put(Key::Settings, (!self.targets.is_empty()).then_some(serving));
@@ -108,6 +141,31 @@ impl GatewayTable {
             self.unconfirmed.clear();
         }
         retargeted
+    }
+
+    /// Replaces all rows of one kind; `first` is the least key of that kind.
+    fn replace(&mut self, first: Key, new: BTreeMap<Key, Row>) {
+        let kind = discriminant(&first);
+        let known = self
+            .rows
+            .keys_from(first)
+            .take_while(|key| discriminant(*key) == kind);
+        let gone: Vec<Key> = known
+            .filter(|key| !new.contains_key(key))
+            .cloned()
+            .collect();
+        for key in gone {
+            self.rows.put(key, None);
+        }
+        for (key, row) in new {
+            self.rows.put(key, Some(row));
+        }
+    }
+
+    fn addresses(&mut self, view: &Store) {
+        let all = floating::assignments(view).into_iter();
+        let rows = all.map(|(address, own)| (Key::Address(address), Row::Address(own)));
+        self.replace(Key::Address(Ipv4Addr::UNSPECIFIED.into()), rows.collect());
     }
 
     /// Updates the rows of a service and its tasks.
@@ -149,20 +207,30 @@ impl GatewayTable {
         }
     }
 
-    /// Updates the certificate and the challenge of a host.
+    /// Updates the certificate of a host.
     fn host(&mut self, view: &Store, host: &str) {
-        let source = self.hosts.get(host);
-        let stored = source.and(view.certificate(host));
-        let pem = match source {
-            Some(Tls::Secret(name)) => {
-                (view.payload_by_name(PayloadKind::Secret, name)).map(|it| it.spec.data.clone())
-            }
-            _ => stored.and_then(|it| Some(it.issued.as_ref()?.pem.clone())),
-        };
-        (self.rows).put(Key::Certificate(host.to_owned()), pem.map(Row::Certificate));
+        let pem = self.hosts.get(host).and_then(|source| match source {
+            Tls::Secret(name) => Some(&view.payload_by_name(PayloadKind::Secret, name)?.spec.data),
+            _ => Some(
+                &Stored::of(view, host, source, &self.settings.acme)
+                    .issued?
+                    .pem,
+            ),
+        });
+        (self.rows).put(
+            Key::Certificate(host.to_owned()),
+            pem.cloned().map(Row::Certificate),
+        );
+    }
+
+    /// Updates the challenge of a certificate.
+    fn challenge(&mut self, view: &Store, name: &str) {
+        let is_used =
+            self.hosts.contains_key(name) || (name.starts_with('.') && !self.hosts.is_empty());
+        let stored = view.certificate(name).filter(|_| is_used);
         let challenge = stored.and_then(|it| it.order.as_ref()?.challenge.clone());
         let has_challenge = challenge.is_some();
-        let key = Key::Challenge(host.to_owned());
+        let key = Key::Challenge(name.to_owned());
         if self.rows.put(key, challenge.map(Row::Challenge)) && has_challenge {
             self.challenged = view.index();
             self.rows
@@ -185,22 +253,33 @@ impl GatewayTable {
     }
 
     /// Changes after `seen`, one value for each frame. They are encoded once for all sessions.
-    pub(super) fn since(&mut self, seen: u64) -> Arc<[EncodedRows]> {
-        let (span, rows) = ((seen, self.rows.last()), || frames(&self.rows, seen));
-        let encoded = self.encoded.get(span, Form::Shared, rows);
+    pub(super) fn since(&mut self, seen: u64, level: u32) -> Arc<[EncodedRows]> {
+        let is_current = level >= Feature::FrontDoor.level();
+        let rows = || {
+            frames(
+                self.rows
+                    .since(seen)
+                    .filter_map(|(key, row)| match is_current {
+                        true => Some((key, row.cloned())),
+                        false => before_front_door(key, row),
+                    }),
+            )
+        };
+        let span = (seen, self.rows.last());
+        let encoded = self.encoded[usize::from(is_current)].get(span, Form::Shared, rows);
         encoded.unwrap_or_default()
     }
 }
 
-fn frames(rows: &Rows<Key, Row>, seen: u64) -> Vec<TableRows> {
+fn frames(changes: impl Iterator<Item = (Key, Option<Row>)>) -> Vec<TableRows> {
     let (mut parts, mut bytes) = (Vec::<Changes>::new(), 0);
-    for (key, row) in rows.since(seen) {
-        let size = crate::encoding::size(&(&key, row));
+    for change in changes {
+        let size = crate::encoding::size(&change);
         bytes += size;
         match parts.last_mut().filter(|_| bytes <= MAX_BYTES) {
-            Some(open) => open.push((key, row.cloned())),
+            Some(open) => open.push(change),
             None => {
-                parts.push(vec![(key, row.cloned())]);
+                parts.push(vec![change]);
                 bytes = size;
             }
         }

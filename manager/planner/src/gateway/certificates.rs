@@ -8,6 +8,7 @@ use crate::Store;
 use std::collections::BTreeMap;
 use wsw_api::gateway::certificate::{Certificate, Failure, INTERNAL, Issued};
 use wsw_api::gateway::route::Tls;
+use wsw_api::gateway::settings::Acme;
 use wsw_api::time::{HOUR, MINUTE, Nanos, SECOND, Time};
 
 /// Pauses after the first refusals of a host; the last one repeats. The second attempt follows soon,
@@ -25,16 +26,20 @@ const REFUSAL_PAUSES: [Nanos; 7] = [
 const OUTAGE_PAUSES: (Nanos, Nanos) = (2 * SECOND, HOUR);
 /// Pause after a rate limit: without advice, and at most.
 const LIMITED_PAUSES: (Nanos, Nanos) = (HOUR, 7 * 24 * HOUR);
+/// Attempts to remove a record from DNS, with pauses that grow. A forgotten record does no harm.
+const MAX_REMOVALS: u32 = 8;
 /// Length of a stored reason.
 const MAX_FAILURE_TEXT: usize = 500;
 
-/// Next work for one host.
+/// Next work for one certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Work {
     /// Begin or continue an order at this issuer.
     Issue(String),
     /// Ask the issuer when to renew.
     Check,
+    /// Remove a record from DNS, or give up the order that needs it.
+    Clean,
     Remove,
 }
 
@@ -48,38 +53,116 @@ pub enum Cause {
     Refused,
 }
 
-/// Issuer of a host's certificate; none if that comes from a secret, or nobody issues it.
-pub fn issuer<'a>(host: &str, source: &Tls, directory: &'a str) -> Option<&'a str> {
-    match source {
-        Tls::Internal => Some(INTERNAL),
-        Tls::Auto if !host.starts_with('*') => Some(directory),
-        Tls::Auto | Tls::Secret(_) => None,
+/// Returns the name of the certificate that is ordered for a host, and its issuer; none if it comes from a
+/// secret, or nobody issues it.
+pub fn order<'a>(host: &str, source: &Tls, acme: &'a Acme) -> Option<(String, &'a str)> {
+    match (source, acme.order_for(host)) {
+        (Tls::Internal, _) => Some((host.to_owned(), INTERNAL)),
+        (Tls::Auto, (name, solver)) if solver.is_some() || !host.starts_with('*') => {
+            Some((name, &acme.directory))
+        }
+        (Tls::Auto | Tls::Secret(_), _) => None,
     }
 }
 
-/// Returns the next work for each host, the earliest first.
-pub fn agenda<'a>(
-    view: &'a Store,
-    wanted: &'a BTreeMap<String, Tls>,
-    directory: &str,
-) -> Vec<(Time, &'a str, Work)> {
-    let issuer = |host: &str| issuer(host, wanted.get(host)?, directory);
-    let mut agenda = Vec::new();
-    for host in wanted.keys() {
-        if let Some(issuer) = issuer(host) {
-            let (at, work) = next(view.certificate(host).map(|it| &**it), issuer);
-            agenda.push((at, host.as_str(), work));
+/// What the state has for a host.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Stored<'a> {
+    /// The certificate that clients get. After a change of `acme-dns` that is the former one, until the new
+    /// one is there.
+    pub issued: Option<&'a Issued>,
+    /// The one that is ordered.
+    pub ordered: Option<&'a Certificate>,
+}
+
+impl<'a> Stored<'a> {
+    pub fn of(view: &'a Store, host: &str, source: &Tls, acme: &Acme) -> Self {
+        let name = order(host, source, acme).map(|(name, _)| name);
+        let ordered = name
+            .and_then(|name| view.certificate(&name))
+            .map(|it| &**it);
+        let parent = host.find('.').map(|at| &host[at..]);
+        let domain = format!(".{host}");
+        let shared = [Some(domain.as_str()), parent].into_iter().flatten();
+        let former = [host]
+            .into_iter()
+            .chain(shared.filter(|_| *source == Tls::Auto));
+        let former = former
+            .filter_map(|name| view.certificate(name))
+            .map(|it| &**it);
+        let issued = ordered
+            .into_iter()
+            .chain(former)
+            .find_map(|it| it.issued.as_ref());
+        Self { issued, ordered }
+    }
+
+    pub fn failure(&self) -> Option<&'a Failure> {
+        self.ordered?.failure.as_ref()
+    }
+}
+
+/// Returns the next work for each certificate, the earliest first.
+pub fn agenda(
+    view: &Store,
+    hosts: &BTreeMap<String, Tls>,
+    acme: &Acme,
+) -> Vec<(Time, String, Work)> {
+    let issued = |name: &str| view.certificate(name).and_then(|it| it.issued.as_ref());
+    let mut wanted = BTreeMap::new();
+    for (host, source) in hosts {
+        if let Some((name, issuer)) = order(host, source, acme) {
+            // A host's own certificate is renewed until that of its domain works.
+            let has_own = issued(host).is_some_and(|it| it.issuer == issuer);
+            if issued(&name).is_none() && has_own && !host.starts_with('*') {
+                wanted.insert(host.clone(), issuer);
+            }
+            wanted.insert(name, issuer);
         }
     }
-    for unused in view.certificates().filter(|it| issuer(&it.host).is_none()) {
-        let expiry = unused.issued.as_ref().map(|it| it.not_after);
-        // A route that comes and goes keeps its pause.
-        let pause = unused.failure.as_ref().map(|it| it.retry_at.after(HOUR));
-        let at = expiry.max(pause).unwrap_or_default();
-        agenda.push((at, unused.host.as_str(), Work::Remove));
+    let mut agenda = Vec::new();
+    for own in view.certificates() {
+        let is_unused = !wanted.contains_key(&own.host);
+        let (at, work) = match own.leftover() {
+            Some(record) => (record.retry_at, Work::Clean),
+            None if !is_unused => continue,
+            None if !own.records.is_empty() => (Time(0), Work::Clean),
+            None => {
+                let expiry = own.issued.as_ref().map(|it| it.not_after);
+                // A route that comes and goes keeps its pause.
+                let pause = own.failure.as_ref().map(|it| it.retry_at.after(HOUR));
+                (expiry.max(pause).unwrap_or_default(), Work::Remove)
+            }
+        };
+        agenda.push((at, own.host.clone(), work));
+    }
+    for (name, issuer) in wanted {
+        let (at, work) = next(view.certificate(&name).map(|it| &**it), issuer);
+        agenda.push((at, name, work));
     }
     agenda.sort_by_key(|(at, ..)| *at);
     agenda
+}
+
+/// Records an attempt to remove the record with this value.
+pub fn cleaned(own: &mut Certificate, value: &str, is_removed: bool, now: Time) {
+    own.records.retain_mut(|record| {
+        if record.value != value {
+            return true;
+        }
+        record.attempts += 1;
+        record.retry_at = now.after(OUTAGE_PAUSES.0 << (2 * record.attempts).min(12));
+        !is_removed && record.attempts < MAX_REMOVALS
+    });
+}
+
+/// Records that the removal of the record with this value is still running. It stays the first of the records,
+/// but an order that is due comes before it.
+pub fn await_removal(own: &mut Certificate, value: &str, now: Time) {
+    for record in &mut own.records {
+        let turn = now.after(Nanos::from(record.value != value));
+        record.retry_at = record.retry_at.max(turn);
+    }
 }
 
 fn next(stored: Option<&Certificate>, issuer: &str) -> (Time, Work) {

@@ -15,11 +15,13 @@ use wsw_api::access::{Grant, Kind, Name};
 use wsw_api::automation::STACK;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::{self, Owner};
-use wsw_api::gateway::route::{Matcher, Middleware, Route, Rule, Schemes, Tls};
-use wsw_api::gateway::settings::{Serving, Settings};
+use wsw_api::gateway::route::{Matcher, Route, Rule, Schemes, Target, Tls};
+use wsw_api::gateway::settings::{Acme, DNS_PORT, Serving, Settings};
 use wsw_api::gateway::traefik::{self, Translator};
 use wsw_api::gateway::{DEFAULT_PORT, host};
 use wsw_api::id::ServiceId;
+use wsw_api::labels::OFFLINE_SECRETS;
+use wsw_api::offline::Offline;
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::spec::{Protocol, ServiceSpec};
 
@@ -57,9 +59,14 @@ fn stack(spec: &ServiceSpec) -> Option<&str> {
     spec.annotations.labels.get(STACK).map(String::as_str)
 }
 
-/// Finds a secret by its name in the service's stack, or by its full name.
-pub(crate) fn secret<'a>(view: &'a Store, spec: &ServiceSpec, name: &str) -> Option<&'a Payload> {
-    let find = |name: &str| view.payload_by_name(PayloadKind::Secret, name);
+/// Finds a secret or config by its name in the service's stack, or by its full name.
+pub(crate) fn payload<'a>(
+    view: &'a Store,
+    spec: &ServiceSpec,
+    kind: PayloadKind,
+    name: &str,
+) -> Option<&'a Payload> {
+    let find = |name: &str| view.payload_by_name(kind, name);
     let own = stack(spec).and_then(|stack| find(&format!("{stack}_{name}")));
     own.or_else(|| find(name)).map(|found| &**found)
 }
@@ -125,6 +132,12 @@ impl Routing {
         let mut claims = BTreeMap::new();
         for (id, spec) in &specs {
             let mut own = ServiceRoutes::read(view, *id, spec, &translator);
+            own.refuse_loops(&routing.settings.serving, |target| {
+                let stored = || view.service(&target).map(|it| &*it.spec);
+                let own = Some(*spec).filter(|_| target == *id).or_else(stored);
+                own.is_some_and(|it| it.task.host_network)
+            });
+            own.warn_of_wildcards(view, spec, &routing.settings.acme);
             own.claim(spec, &mut claims);
             routing.services.insert(*id, own);
         }
@@ -138,8 +151,18 @@ impl Routing {
         let Serving {
             http_port,
             https_port,
+            zones,
             ..
         } = &mut self.settings.serving;
+        let owner = [Protocol::Udp, Protocol::Tcp].map(|it| view.port_owner(it, DNS_PORT));
+        if let Some(owner) = owner.iter().flatten().find_map(|id| view.service(id))
+            && !std::mem::take(zones).is_empty()
+        {
+            self.warnings.push(format!(
+                "the gateway answers no challenges in DNS: service {} publishes port {DNS_PORT}",
+                owner.name()
+            ));
+        }
         for own in [http_port, https_port].into_iter().filter(|_| has_routes) {
             let owner = own.and_then(|port| view.port_owner(Protocol::Tcp, port));
             if let Some(owner) = owner.and_then(|id| view.service(&id))
@@ -180,12 +203,7 @@ impl Routing {
         for (owner, route) in self.routes() {
             // The owner's name is in logs and metrics.
             targets.insert(owner);
-            targets.extend(route.target.iter().map(|target| target.service));
-            for step in &route.middlewares {
-                if let Middleware::ForwardAuth(auth) = &**step {
-                    targets.insert(auth.target.service);
-                }
-            }
+            targets.extend(route.targets().map(|target| target.service));
         }
         targets
     }
@@ -197,7 +215,7 @@ impl Routing {
             for name in route.hosts().into_iter().filter(|it| !host::is_address(it)) {
                 let source = match &route.tls {
                     None => continue,
-                    Some(Tls::Auto) if host::is_private(name) => Tls::Internal,
+                    Some(Tls::Auto) if is_internal(&self.settings.acme, name) => Tls::Internal,
                     Some(source) => source.clone(),
                 };
                 if wanted.get(name) < Some(&source) {
@@ -209,6 +227,11 @@ impl Routing {
     }
 }
 
+/// True for a private name whose domain is not in `acme-dns`.
+fn is_internal(acme: &Acme, name: &str) -> bool {
+    host::is_private(name) && acme.order_for(name).1.is_none()
+}
+
 /// Returns the target of a service's published TCP ports, if they have one.
 fn only_port(spec: &ServiceSpec) -> Option<u16> {
     let published = spec.endpoint.ports.iter();
@@ -217,13 +240,23 @@ fn only_port(spec: &ServiceSpec) -> Option<u16> {
     targets.pop_first().filter(|_| targets.is_empty())
 }
 
+/// Returns the warning for a service that stores the key of this host on its nodes.
+pub fn wildcard_on_disk(host: &str) -> String {
+    format!(
+        "label {OFFLINE_SECRETS}: the certificate of {host} is a wildcard, and its key is stored on the disk of each node with a task"
+    )
+}
+
 impl ServiceRoutes {
     fn read(view: &Store, id: ServiceId, spec: &ServiceSpec, translator: &Translator<'_>) -> Self {
         let owner = Owner {
             service: id,
             labels: &spec.annotations.labels,
             port: only_port(spec).unwrap_or(DEFAULT_PORT),
-            secret: &|name| secret(view, spec, name).filter(|it| view.may_read(spec, it)),
+            payload: &|kind, name| {
+                payload(view, spec, kind, name).filter(|it| view.may_read(spec, it))
+            },
+            find_service: &|host| service(view, stack(spec), host),
         };
         let mut own = Self::default();
         match labels::routes(owner) {
@@ -233,15 +266,41 @@ impl ServiceRoutes {
         let (routes, warnings) = translator.routes(id, &labels::tls(owner).unwrap_or(Tls::Auto));
         own.routes.extend(routes);
         own.warnings = warnings;
-        let is_large = crate::encoding::size(&own.routes) > MAX_ROUTES_BYTES;
-        if is_large || spec.task.host_network {
-            let why = match is_large {
-                true => format!("the routes of one service may take {MAX_ROUTES_BYTES} bytes"),
-                false => "routes do not lead to services on the network host".to_owned(),
-            };
+        if crate::encoding::size(&own.routes) > MAX_ROUTES_BYTES {
+            let why = format!("the routes of one service may take {MAX_ROUTES_BYTES} bytes");
             (own.routes.iter_mut()).for_each(|route| route.disable(why.clone()));
         }
         own
+    }
+
+    /// Disables routes that lead back to the gateway: a task on the network of its node shares its ports.
+    fn refuse_loops(&mut self, serving: &Serving, is_on_host: impl Fn(ServiceId) -> bool) {
+        let ports = [serving.http_port, serving.https_port];
+        for route in &mut self.routes {
+            let is_loop = |it: &&Target| ports.contains(&Some(it.port)) && is_on_host(it.service);
+            let port = route.targets().find(is_loop).map(|target| target.port);
+            if let Some(port) = port {
+                route.disable(format!(
+                    "port {port} on the network host is the gateway's own; name another one in the label wsw.http.port"
+                ));
+            }
+        }
+    }
+
+    fn warn_of_wildcards(&mut self, view: &Store, spec: &ServiceSpec, acme: &Acme) {
+        let swarm = view.cluster().map(|it| &it.spec.annotations.labels);
+        if Offline::of(spec, swarm) != Offline::KeepWithSecrets {
+            return;
+        }
+        let is_wildcard = |route: &Route, host: &str| match &route.tls {
+            Some(Tls::Auto) if acme.order_for(host).0.starts_with('.') => true,
+            Some(_) => host.starts_with('*'),
+            None => false,
+        };
+        let mut all = self.routes.iter().flat_map(|route| {
+            (route.hosts().into_iter()).filter(move |host| is_wildcard(route, host))
+        });
+        self.warnings.extend(all.next().map(wildcard_on_disk));
     }
 
     /// Takes the routes that are free, and drops the others.

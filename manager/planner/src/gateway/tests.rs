@@ -1,6 +1,6 @@
 //! Tests of who gets a route, and of the times of orders.
 
-use super::certificates::{Cause, Work, advised_renewal, agenda, fail, renewal};
+use super::certificates::{Cause, Stored, Work, advised_renewal, agenda, fail, renewal};
 use super::*;
 use crate::fixture::{World, payload_spec, spec};
 use wsw_api::control::Write;
@@ -118,12 +118,7 @@ fn secrets_of_routes_exist_and_stay() {
 
 #[test]
 fn a_wrong_config_is_refused_unless_it_is_unrelated() {
-    let create = |content| {
-        World::latest(1).write(Write::CreatePayload {
-            kind: PayloadKind::Config,
-            spec: Box::new(payload_spec("wsw-gateway", content, &[])),
-        })
-    };
+    let create = |content| configure(&mut World::latest(1), content);
     create("server { listen 80; }").unwrap();
     assert!(
         create("https-port: 444\nhttp-prot: 81")
@@ -149,9 +144,11 @@ fn a_certificate_is_ordered_renewed_and_kept_until_it_expires() {
         "web",
         &[("wsw.http.route", "a.org, a.org/x, 192.0.2.1")],
     ));
-    let next = |world: &World, directory| {
-        let wanted = Routing::of(&world.store).certificates();
-        let all = agenda(&world.store, &wanted, directory).into_iter();
+    let next = |world: &World, directory: &str| {
+        let routing = Routing::of(&world.store);
+        let (wanted, mut acme) = (routing.certificates(), routing.settings.acme);
+        acme.directory = directory.into();
+        let all = agenda(&world.store, &wanted, &acme).into_iter();
         all.map(|(at, _, work)| (at, work)).collect::<Vec<_>>()
     };
     let (now, order) = (world.now, Work::Issue(DIRECTORY.into()));
@@ -177,6 +174,52 @@ fn a_certificate_is_ordered_renewed_and_kept_until_it_expires() {
         next(&world, DIRECTORY),
         [(now.after(90 * DAY), Work::Remove)]
     );
+}
+
+fn configure(world: &mut World, content: &str) -> wsw_api::Result<wsw_api::entry::Outcome> {
+    world.write(Write::CreatePayload {
+        kind: PayloadKind::Config,
+        spec: Box::new(payload_spec("wsw-gateway", content, &[])),
+    })
+}
+
+#[test]
+fn a_host_keeps_its_certificate_until_its_domain_has_one() {
+    let mut world = World::latest(1);
+    let wildcard = || labelled("all", &[("wsw.http.route", "*.a.org, a.org, new.a.org")]);
+    assert!(refusal(&mut world, wildcard()).contains("acme-dns"));
+    world.create(labelled("web", &[("wsw.http.route", "old.a.org")]));
+    configure(
+        &mut world,
+        &format!("acme-directory: {DIRECTORY}\nacme-dns: {{a.org: self}}"),
+    )
+    .unwrap();
+    world.create(wildcard());
+    for (name, at, ordered) in [
+        ("old.a.org", 1, &[".a.org", "old.a.org"][..]),
+        (".a.org", 2, &[".a.org"]),
+    ] {
+        let own = Certificate {
+            host: name.into(),
+            issued: Some(issued(Time(at))),
+            ..Certificate::default()
+        };
+        world.write(Write::PutCertificate(Box::new(own))).unwrap();
+        let routing = Routing::of(&world.store);
+        let acme = &routing.settings.acme;
+        let mut all = agenda(&world.store, &routing.certificates(), acme);
+        all.retain(|(.., work)| *work != Work::Remove);
+        assert_eq!(Vec::from_iter(all.iter().map(|(_, name, _)| name)), ordered);
+        let served = Stored::of(&world.store, "old.a.org", &Tls::Auto, acme).issued;
+        assert_eq!(served.unwrap().not_before, Time(at));
+    }
+}
+
+#[test]
+fn no_route_leads_back_to_the_gateway() {
+    let mut own = labelled("web", &[("wsw.http.route", "a.org")]);
+    own.task.host_network = true;
+    assert!(refusal(&mut World::latest(1), own).contains("the gateway's own"));
 }
 
 /// Times of the attempts in a week in which each fails.

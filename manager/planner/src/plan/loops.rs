@@ -8,8 +8,9 @@
 
 use super::work::Work;
 use super::{Dirty, Piece, backups, claims, cron, moves, networks, rollover};
-use crate::{Mint, Store};
+use crate::{Mint, Store, floating};
 use std::collections::{BTreeMap, BTreeSet};
+use wsw_api::entry::Change;
 use wsw_api::id::ServiceId;
 use wsw_api::time::Time;
 
@@ -42,7 +43,9 @@ struct Loop {
 }
 
 #[rustfmt::skip]
-const LOOPS: [Loop; 7] = [
+const LOOPS: [Loop; 8] = [
+    // First, because no mark of a service would bring it back after it had to wait.
+    Loop { shares: Shares::All,   changes: holders,             wake: |_| None },
     // Another change of a job in the same plan would count as later than its run.
     Loop { shares: Shares::None,  changes: cron::pieces,        wake: cron::wake },
     Loop { shares: Shares::All,   changes: networks::pieces,    wake: |_| None },
@@ -53,6 +56,21 @@ const LOOPS: [Loop; 7] = [
     Loop { shares: Shares::Later, changes: backups::pieces,     wake: backups::next_check },
     Loop { shares: Shares::All,   changes: rollover::pieces,    wake: |_| None },
 ];
+
+fn holders(
+    Input {
+        view, dirty, now, ..
+    }: Input<'_>,
+    _: &mut Mint<'_>,
+) -> Vec<Piece> {
+    let is_due = dirty.all || dirty.holders || dirty.payloads || !dirty.nodes.is_empty();
+    let rows = is_due.then(|| floating::changes(view, now));
+    let piece = |rows| Piece {
+        guards: Vec::new(),
+        changes: vec![Change::SetHolders(rows)],
+    };
+    Vec::from_iter(rows.filter(|rows| !rows.is_empty()).map(piece))
+}
 
 /// Returns the changes of the loops. One that has to wait for another runs in the next plan.
 pub(super) fn changes(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {

@@ -140,6 +140,8 @@ pub struct Dirty {
     pub payloads: bool,
     /// Some claim of a volume changed.
     pub volumes: bool,
+    /// The holder of a floating address has been silent for too long.
+    pub holders: bool,
     /// Everything, after a change of leader, for the periodic sweep, or after a refused entry.
     pub all: bool,
     /// What the last plan has left of each update in progress. No mark.
@@ -163,6 +165,7 @@ impl Dirty {
             && !self.capacity
             && !self.payloads
             && !self.volumes
+            && !self.holders
             && self.services.is_empty()
             && self.slots.is_empty()
             && self.nodes.is_empty()
@@ -328,7 +331,7 @@ fn orchestrate<'a>(
         work
     };
     // Which slots are within a stage depends on all of them.
-    let is_divisible = earlier.is_none() && !service.spec.task.container.is_one_off();
+    let is_divisible = earlier.is_none() && one_off::idle_timeout(service).is_none();
     if let Some(slots) = slots.filter(|_| is_divisible) {
         let mut work = new_work();
         work.partial = true;

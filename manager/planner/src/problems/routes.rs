@@ -1,11 +1,14 @@
-//! Problems of routes and of their certificates.
+//! Problems of routes, of their certificates and of floating addresses.
 
 use super::{Facts, Problem};
-use crate::Store;
 use crate::gateway::Routing;
+use crate::gateway::certificates::{Stored, order};
+use crate::{Store, floating};
 use std::collections::{BTreeMap, BTreeSet};
+use wsw_api::gateway::certificate::challenge_name;
 use wsw_api::gateway::host;
 use wsw_api::gateway::route::Tls;
+use wsw_api::gateway::settings::{Acme, CONFIG, Solver};
 use wsw_api::id::ServiceId;
 use wsw_api::payload::PayloadKind;
 use wsw_api::problem::{Kind, Object, Report};
@@ -18,17 +21,23 @@ const EXPIRY_WARNING: Nanos = 7 * DAY;
 pub(super) fn problems(view: &Store, facts: &Facts) -> Vec<Problem> {
     let routing = Routing::of(view);
     let mut all: Vec<Problem> = disabled(view, &routing).chain(failing(view)).collect();
+    all.extend(addresses(view));
     let mut users = BTreeMap::<&str, BTreeSet<ServiceId>>::new();
     for (owner, route) in routing.routes().filter(|(_, it)| it.tls.is_some()) {
         for host in route.hosts() {
             users.entry(host).or_default().insert(owner);
         }
     }
+    let (acme, mut by_name) = (&routing.settings.acme, BTreeMap::new());
     for (host, source) in routing.certificates() {
-        let services = users.remove(host.as_str()).into_iter().flatten().collect();
-        let found = certificate(view, facts, &host, &source);
-        all.extend(found.map(|found| Problem { services, ..found }));
+        let services = users.remove(host.as_str()).into_iter().flatten();
+        if let Some(found) = certificate(view, facts, (&host, &source), acme) {
+            // The hosts of a domain's certificate have one problem.
+            let own = by_name.entry(found.subject.clone()).or_insert(found);
+            own.services.extend(services);
+        }
     }
+    all.extend(by_name.into_values());
     all
 }
 
@@ -74,6 +83,20 @@ fn failing(view: &Store) -> impl Iterator<Item = Problem> {
     })
 }
 
+fn addresses(view: &Store) -> impl Iterator<Item = Problem> {
+    floating::reports(view).into_iter().filter_map(|report| {
+        let (kind, reason) = report.problem?;
+        let advice = match kind {
+            Kind::AddressInUse => {
+                "Remove it from that machine and from the range of DHCP, or choose another one"
+            }
+            _ => "Remove this cause, or correct the address",
+        };
+        let found = Problem::new(Object::Address.with(report.address), kind, reason);
+        Some(found.fixed_by(advice, format!("wsw config update {CONFIG} FILE")))
+    })
+}
+
 /// Says when a certificate expires, if that is soon.
 fn expiry(not_before: Time, not_after: Time, now: Time) -> Option<String> {
     let (left, life) = (not_after.since(now), not_after.since(not_before));
@@ -84,8 +107,17 @@ fn expiry(not_before: Time, not_after: Time, now: Time) -> Option<String> {
     }
 }
 
-fn certificate(view: &Store, facts: &Facts, host: &str, source: &Tls) -> Option<Problem> {
-    let subject = || Object::Certificate.with(host);
+fn certificate(
+    view: &Store,
+    facts: &Facts,
+    (host, source): (&str, &Tls),
+    acme: &Acme,
+) -> Option<Problem> {
+    let ordered = order(host, source, acme).map(|(name, _)| name);
+    let subject = || match ordered.as_ref().and_then(|name| name.strip_prefix('.')) {
+        Some(domain) => Object::Certificate.with(format!("*.{domain}")),
+        None => Object::Certificate.with(host),
+    };
     let missing = |reason: &str| Problem::new(subject(), Kind::NoCertificate, reason);
     let expires = |figures: String, why: &str| Problem {
         figures: figures.clone(),
@@ -104,17 +136,16 @@ fn certificate(view: &Store, facts: &Facts, host: &str, source: &Tls) -> Option<
         let fix = format!("wsw secret update {name} FILE");
         return Some(found.fixed_by("Store a new certificate with its key", fix));
     }
-    if *source == Tls::Auto && host.starts_with('*') {
+    if ordered.is_none() {
         return Some(
             missing("no certificate is ordered for a wildcard").fixed_by(
-                "Store one as a secret, and name it",
+                "Add its domain to acme-dns in the gateway's config, or store a certificate as a secret and name it",
                 "wsw service update --label-add wsw.http.tls=secret:SECRET SERVICE",
             ),
         );
     }
-    let stored = view.certificate(host);
-    let failure = stored.and_then(|it| it.failure.as_ref());
-    let issued = stored.and_then(|it| it.issued.as_ref());
+    let stored = Stored::of(view, host, source, acme);
+    let (failure, issued) = (stored.failure(), stored.issued);
     let found = match issued.map(|it| expiry(it.not_before, it.not_after, facts.now)) {
         Some(Some(left)) => {
             let why = failure.map(|it| format!("; {}", it.reason));
@@ -123,8 +154,17 @@ fn certificate(view: &Store, facts: &Facts, host: &str, source: &Tls) -> Option<
         Some(None) => missing(&failure?.reason),
         None => missing(failure.map_or("it is being ordered", |it| &it.reason)),
     };
-    Some(found.fixed_by(
-        "Its DNS record must point to a node whose ports 80 and 443 are open. Then",
-        format!("wsw route renew {host}"),
-    ))
+    let (name, solver) = acme.order_for(host);
+    let advice = match solver.filter(|_| *source == Tls::Auto) {
+        None => "Its DNS record must point to a node whose ports 80 and 443 are open".to_owned(),
+        Some(Solver::Gateways(server)) => format!(
+            "The DNS record {} NS {server} must lead to a node whose port 53 is open",
+            challenge_name(&name)
+        ),
+        Some(Solver::Job(job)) => format!(
+            "The job {job} must add the TXT record {}",
+            challenge_name(&name)
+        ),
+    };
+    Some(found.fixed_by(advice + ". Then", format!("wsw route renew {host}")))
 }

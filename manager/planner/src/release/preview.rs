@@ -2,6 +2,7 @@
 
 use super::{dependencies, writes};
 use crate::control::{self, release};
+use crate::gateway::Routing;
 use crate::handover::Handover;
 use crate::{Mint, Store};
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::{Entry, Outcome};
 use wsw_api::error::{Error, Result};
+use wsw_api::gateway::labels::NO_LOGIN;
 use wsw_api::registry::AuthFrom;
 use wsw_api::release::{MAX_RELEASE_SERVICES, Part, Release, Step};
 use wsw_api::time::Time;
@@ -64,6 +66,13 @@ pub fn review(
         if let Outcome::ServiceCreated { warnings, .. } | Outcome::Warnings(warnings) = outcome {
             all.extend(warnings.iter().map(|text| named(text)));
         }
+    }
+    // A login may have been written after the service that names it.
+    if all.iter().any(|it| it.ends_with(NO_LOGIN)) {
+        let routing = Routing::of(&copy);
+        let routes = routing.services.values().flat_map(|it| &it.routes);
+        let reasons = Vec::from_iter(routes.filter_map(|it| it.target.as_ref().err()));
+        all.retain(|it| !it.ends_with(NO_LOGIN) || reasons.iter().any(|why| it.ends_with(*why)));
     }
     Ok(all)
 }

@@ -176,6 +176,7 @@ impl Store {
             Change::SetAccess(new) => self.access = Some(new.clone()),
             Change::SetSource(stack, new) => self.set_source(stack, new.as_ref(), touched),
             Change::SetFollowed(rows) => self.set_followed(rows),
+            Change::SetHolders(rows) => self.set_holders(rows, touched),
         }
     }
 

@@ -38,8 +38,10 @@ pub struct ChangeSet {
     pub volumes_by_node: BTreeMap<NodeId, BTreeSet<String>>,
     /// A claim changed in a way that may concern tasks.
     pub volume_homes: bool,
-    /// Hosts whose certificates or orders changed.
+    /// Names of the certificates that changed, or whose orders did.
     pub certificates: BTreeSet<String>,
+    /// A floating address has another holder, or its job has ended.
+    pub holders: bool,
 }
 
 impl ChangeSet {
@@ -64,6 +66,7 @@ impl ChangeSet {
         self.endpoints.extend(other.endpoints);
         self.starts.extend(other.starts);
         self.certificates.extend(other.certificates);
+        self.holders |= other.holders;
         self.volume_homes |= other.volume_homes;
         for (node, names) in other.volumes_by_node {
             self.volumes_by_node.entry(node).or_default().extend(names);

@@ -1,8 +1,12 @@
 //! What the state says about gateways, without a look at all routes.
 
-use super::Store;
+use super::alerts::set_rows;
+use super::{ChangeSet, Store};
+use imbl::OrdMap;
+use std::net::IpAddr;
 use wsw_api::error::Result;
 use wsw_api::feature::{Feature, announced};
+use wsw_api::floating::Holder;
 use wsw_api::gateway::settings::{CONFIG, Settings};
 use wsw_api::gateway::{is_wanted, labels, traefik};
 use wsw_api::object::Node;
@@ -24,6 +28,20 @@ impl Store {
             Some(config) => Settings::parse(config.spec.data.reveal()),
             None => Ok(Settings::default()),
         }
+    }
+
+    /// Holders of the floating addresses.
+    pub fn holders(&self) -> &OrdMap<IpAddr, Holder> {
+        &self.holders
+    }
+
+    pub(super) fn set_holders(
+        &mut self,
+        rows: &[(IpAddr, Option<Holder>)],
+        touched: &mut ChangeSet,
+    ) {
+        touched.holders = true;
+        set_rows(&mut self.holders, rows);
     }
 
     /// True if the service's labels are meant for the gateway.

@@ -55,13 +55,14 @@ pub(crate) use scale::{NOT_READY, clamp};
 pub use snapshot::{SNAPSHOT_VERSION, Snapshot};
 
 use imbl::{OrdMap, OrdSet, Vector};
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use wsw_api::access::{Access, Grants, Name, User};
 use wsw_api::alert::Alert;
 use wsw_api::automation::Automation;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
+use wsw_api::floating::Holder;
 use wsw_api::follow::Followed;
 use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId, UserId};
@@ -155,6 +156,7 @@ pub struct Store {
     access: Option<Arc<Access>>,
     sources: OrdMap<String, Arc<Source>>,
     followed: OrdMap<ServiceId, Arc<Followed>>,
+    holders: OrdMap<IpAddr, Holder>,
     /// The gateway's config in a user's part of the state, where it is no object.
     unlisted_config: Option<Arc<Payload>>,
     /// Nanoseconds that the leader's wall clock is ahead of cluster time. Set by the manager for

@@ -88,6 +88,7 @@ impl Store {
             awaited: self.awaited.clone(),
             sessions: self.sessions.clone(),
             certificates: self.certificates.clone(),
+            holders: self.holders.clone(),
             issuers: self.issuers.clone(),
             unlisted_config: self.payload_by_name(PayloadKind::Config, CONFIG).cloned(),
             ..Self::default()

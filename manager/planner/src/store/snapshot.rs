@@ -4,12 +4,14 @@
 
 use super::{ChangeSet, Failures, Store};
 use serde::{Deserialize, Serialize};
+use std::net::IpAddr;
 use std::sync::Arc;
 use wsw_api::access::{Access, Grants, Name, User};
 use wsw_api::alert::Alert;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
 use wsw_api::error::{Error, Result};
+use wsw_api::floating::Holder;
 use wsw_api::follow::Followed;
 use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NodeId, RequestId, ServiceId, SessionId, TaskId};
@@ -104,6 +106,8 @@ pub struct Snapshot {
     pub sources: Vec<Arc<Source>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub followed: Vec<(ServiceId, Arc<Followed>)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub holders: Vec<(IpAddr, Holder)>,
 }
 
 impl Store {
@@ -169,6 +173,7 @@ impl Store {
             access: self.access.clone(),
             sources: self.sources().cloned().collect(),
             followed: self.followed.clone().into_iter().collect(),
+            holders: self.holders.clone().into_iter().collect(),
             values: self.values.rows(),
             receipts: self.receipts.values().cloned().collect(),
             certificates: self.certificates().cloned().collect(),
@@ -205,6 +210,7 @@ impl Store {
                 .map(|own| (own.stack.clone(), own))
                 .collect(),
             followed: snapshot.followed.into_iter().collect(),
+            holders: snapshot.holders.into_iter().collect(),
             ..Self::default()
         };
         let mut touched = ChangeSet::default();

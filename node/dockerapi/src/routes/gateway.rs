@@ -1,4 +1,4 @@
-//! `/wsw/routes`: routes of the gateway, and their certificates.
+//! `/wsw/routes`: routes of the gateway, their certificates, and the floating addresses.
 //!
 //! Never: sends a private key.
 
@@ -12,15 +12,18 @@ use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::certificate::{INTERNAL, KEY_START};
 use wsw_api::gateway::route::{Route, Tls};
+use wsw_api::gateway::settings::Acme;
 use wsw_api::gateway::{PROBLEM, host, is_wanted, labels};
+use wsw_api::offline::Offline;
 use wsw_api::payload::PayloadKind;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::SECOND;
 use wsw_api::{Error, Service, ServiceId, Time};
-use wsw_engine_types::route::{CertificateSummary, RouteList, RouteSummary};
-use wsw_planner::Store;
-use wsw_planner::gateway::Routing;
+use wsw_engine_types::route::{AddressSummary, CertificateSummary, RouteList, RouteSummary};
+use wsw_planner::gateway::certificates::{Stored, order};
+use wsw_planner::gateway::{Routing, wildcard_on_disk};
 use wsw_planner::store::has_gateway;
+use wsw_planner::{Store, floating};
 use wsw_x509::Served;
 
 /// Problems of nodes that a list names.
@@ -38,7 +41,8 @@ pub async fn list(call: Call) -> Answer {
         for host in hosts {
             let mut summary = summary(&view, &routing, (owner, route), host);
             let source = wanted.get(host).filter(|_| route.tls.is_some());
-            summary.certificate = source.map(|source| certificate(&view, host, source, now));
+            summary.certificate = source
+                .map(|source| certificate(&view, (host, source), &routing.settings.acme, now));
             routes.push(summary);
         }
     }
@@ -52,7 +56,21 @@ pub async fn list(call: Call) -> Answer {
     if !routes.is_empty() {
         warnings.extend(node_warnings(&view).take(MAX_NODE_WARNINGS));
     }
-    call::ok(&RouteList { routes, warnings })
+    let addresses = floating::reports(&view)
+        .into_iter()
+        .map(|report| AddressSummary {
+            address: report.address.to_string(),
+            node: report
+                .node
+                .map(|it| it.description.hostname.clone())
+                .unwrap_or_default(),
+            error: report.problem.map(|(_, why)| why).unwrap_or_default(),
+        });
+    call::ok(&RouteList {
+        routes,
+        warnings,
+        addresses: addresses.collect(),
+    })
 }
 
 fn node_warnings(view: &Store) -> impl Iterator<Item = String> {
@@ -97,7 +115,12 @@ fn seconds(unix: u64) -> Time {
     Time(unix.saturating_mul(SECOND))
 }
 
-fn certificate(view: &Store, host: &str, source: &Tls, now: Time) -> CertificateSummary {
+fn certificate(
+    view: &Store,
+    (host, source): (&str, &Tls),
+    acme: &Acme,
+    now: Time,
+) -> CertificateSummary {
     let mut own = CertificateSummary::default();
     if let Tls::Secret(name) = source {
         own.issuer = format!("secret:{name}");
@@ -111,17 +134,18 @@ fn certificate(view: &Store, host: &str, source: &Tls, now: Time) -> Certificate
             .unwrap_or_default();
         return own;
     }
-    if *source == Tls::Auto && host.starts_with('*') {
-        own.error = "a wildcard needs the label wsw.http.tls=secret:NAME".into();
+    if order(host, source, acme).is_none() {
+        own.error =
+            "a wildcard needs its domain in acme-dns, or the label wsw.http.tls=secret:NAME".into();
     }
-    let stored = view.certificate(host);
-    if let Some(issued) = stored.and_then(|it| it.issued.as_ref()) {
+    let stored = Stored::of(view, host, source, acme);
+    if let Some(issued) = stored.issued {
         own.issuer.clone_from(&issued.issuer);
         own.not_before = rfc3339_seconds(issued.not_before);
         own.not_after = rfc3339_seconds(issued.not_after);
         own.renew_at = rfc3339_seconds(issued.renew_at.max(issued.not_before));
     }
-    if let Some(failure) = stored.and_then(|it| it.failure.as_ref()) {
+    if let Some(failure) = stored.failure() {
         own.error.clone_from(&failure.reason);
         own.retry_at = rfc3339_seconds(failure.retry_at.max(now));
     }
@@ -149,7 +173,7 @@ pub(super) async fn check_certificates(
     spec: &ServiceSpec,
 ) -> Result<Vec<String>, Error> {
     let own = &spec.annotations.labels;
-    if labels::secrets(own).next().is_none()
+    if labels::payloads(own).next().is_none()
         || old.is_some_and(|it| it.spec.annotations.labels == *own)
     {
         return Ok(Vec::new());
@@ -159,6 +183,8 @@ pub(super) async fn check_certificates(
         old.map(|it| it.id).unwrap_or_default(),
     );
     let routing = Routing::with(&view, Some((id, spec)));
+    let swarm = view.cluster().map(|it| &it.spec.annotations.labels);
+    let is_on_disk = Offline::of(spec, swarm) == Offline::KeepWithSecrets;
     let mut warnings = BTreeMap::new();
     // The planner says why a route is disabled.
     for (_, route) in routing
@@ -168,7 +194,15 @@ pub(super) async fn check_certificates(
         if let Some(Tls::Secret(name)) = &route.tls {
             let read = read_secret(&view, name).map_err(Error::invalid)?;
             for host in route.hosts() {
-                warnings.insert(host, defect(&read, name, host, call.backend.now()));
+                // The planner warns of routes whose host is a wildcard.
+                let is_exposed = is_on_disk
+                    && !host.starts_with('*')
+                    && read.names.iter().any(|it| it.starts_with('*'));
+                let exposure = || is_exposed.then(|| wildcard_on_disk(host));
+                warnings.insert(
+                    host,
+                    defect(&read, name, host, call.backend.now()).or_else(exposure),
+                );
             }
         }
     }

@@ -121,6 +121,7 @@ impl Fixture {
             | Write::Source { .. }
             | Write::RefreshImage { .. }
             | Write::SetFollowed { .. }
+            | Write::EndAddressMove { .. }
             | Write::ReleaseVolume { .. }
             | Write::AttachContainer { .. }
             | Write::DetachContainers { .. }) => {

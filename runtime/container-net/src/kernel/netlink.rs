@@ -13,7 +13,7 @@ pub(crate) use interfaces::Pair;
 pub(crate) use netlink_packet_core::{
     NLA_F_NESTED as NESTED, NLM_F_ACK as ACK, NLM_F_DUMP as DUMP,
 };
-pub(crate) use routes::{Encapsulation, Route, Way, family};
+pub(crate) use routes::{Encapsulation, Marked, Route, Way, family};
 
 use netlink_packet_core::{DefaultNla, Emitable, NLM_F_REQUEST, NLMSG_DONE, NLMSG_ERROR};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType};

@@ -49,6 +49,7 @@ fn certificate(challenge: Challenge) -> Certificate {
             refusals: 1,
             retry_at: Time(5),
         }),
+        records: Vec::new(),
     }
 }
 
@@ -61,12 +62,8 @@ fn rows(challenge: Challenge) -> Changes {
     ];
     let labels = settings.map(|(name, value)| (format!("wsw.http.{name}"), value.into()));
     let (service, node) = (service_id(), node_id());
-    let owner = Owner {
-        service,
-        labels: &labels.into(),
-        port: 80,
-        secret: &|_| None,
-    };
+    let labels = labels.into();
+    let owner = Owner::alone(service, &labels);
     let routes = labels::routes(owner).unwrap().into_iter().map(Arc::new);
     let task = TaskRow {
         node,
@@ -129,6 +126,7 @@ pub fn all() -> Vec<Form> {
         is_tls: true,
         address: Some([127, 0, 0, 1].into()),
         port: 443,
+        dns: None,
     };
     let answers = [
         Answer::State(State::default()),

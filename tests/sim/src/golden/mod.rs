@@ -11,11 +11,13 @@
 
 mod access;
 mod alerts;
+mod change_names;
 mod containers;
 mod delivery;
 mod fifth_level;
 mod files;
 mod frames;
+mod front_door;
 mod gateway;
 mod keyvalue;
 mod managers;
@@ -99,6 +101,7 @@ pub fn all() -> Vec<Form> {
         .chain(releases::all())
         .chain(access::all())
         .chain(delivery::all())
+        .chain(front_door::all())
         .collect()
 }
 

@@ -319,6 +319,7 @@ pub fn description() -> Arc<NodeDescription> {
         generic: generic(),
         addr: "10.0.0.3:2377".into(),
         issuer: issuer(),
+        floating: Vec::new(),
     })
 }
 

@@ -3,12 +3,13 @@
 //! Invariants: a process gets its rows and channels before its listening sockets, and its predecessor
 //! stops accepting only then. A process that exits is replaced, at most once a second.
 
-use super::listeners::Listeners;
+use super::listeners::{self, Listeners};
 use super::process::{Running, build, expire_logs, retire_all};
-use super::{Pending, Question, Shared, Status, fallback};
+use super::{Question, Shared, Status, fallback};
 use futures_util::future::OptionFuture;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::shim::{Answer, Channel, Command, State};
-use wsw_api::gateway::table::{Key, Row};
+use wsw_api::gateway::table::{Changes, Key, Row, Table, addresses};
 use wsw_api::gateway::{PROBLEM, host};
 use wsw_api::shim::OLDEST_HANDOVER;
 use wsw_runtime::GatewayHome;
@@ -24,20 +25,32 @@ use wsw_shim_common::seqpacket::Seqpacket;
 
 /// Least time between two starts, two attempts to bind a port, and two searches for shims.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-
+/// Time between two looks at the machine's addresses, while DNS is served on them.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// Time between two searches for the logs of removed hosts.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(60 * 60);
+
+/// What the process is to get.
+struct Update {
+    /// None without a route.
+    settings: Option<Serving>,
+    floating: Vec<IpAddr>,
+    is_complete: bool,
+    changes: Changes,
+    /// A new value of the row [`Key::Confirm`].
+    confirmed: Option<u64>,
+}
 
 pub(super) struct Keeper {
     shared: Arc<Shared>,
     status: watch::Sender<Status>,
-    /// None until the leader has sent it.
-    table: Option<BTreeMap<Key, Row>>,
     /// Channels that the table's tasks have needed.
     channels: BTreeSet<Channel>,
     running: Option<Running>,
     /// The process is of another binary.
     is_outdated: bool,
+    /// The process has the table of an earlier daemon.
+    is_inherited: bool,
     listeners: Listeners,
     next_start: Instant,
 }
@@ -47,10 +60,10 @@ impl Keeper {
         Self {
             shared,
             status,
-            table: None,
             channels: BTreeSet::from([Channel::Daemon, Channel::Net]),
             running: None,
             is_outdated: false,
+            is_inherited: true,
             listeners: Listeners::default(),
             next_start: Instant::now(),
         }
@@ -94,13 +107,17 @@ impl Keeper {
                     continue;
                 }
             }
-            let needs_retry = self.update(home).await;
-            retry_at = needs_retry.then(|| Instant::now() + RETRY_DELAY);
+            retry_at = self.update(home).await.map(|pause| Instant::now() + pause);
         }
     }
 
+    fn table_of_leader(&self) -> Option<Table> {
+        let rows = self.shared.rows.lock();
+        rows.table.as_ref().filter(|_| !rows.is_stored).cloned()
+    }
+
     async fn expire_logs(&self, home: Option<&GatewayHome>) {
-        let (Some(home), Some(table)) = (home, &self.table) else {
+        let (Some(home), Some(table)) = (home, self.table_of_leader()) else {
             return;
         };
         let mut hosts = Vec::new();
@@ -164,61 +181,69 @@ impl Keeper {
 
     /// Takes the rows of this node's tasks again whose shims were not known yet.
     fn search_shims(&self) {
-        let (context, mut pending) = (&self.shared.context, self.shared.pending.lock());
-        if pending.complete {
-            return;
-        }
-        for (key, row) in self.table.iter().flatten() {
+        let (context, rows) = (&self.shared.context, &mut *self.shared.rows.lock());
+        for (key, row) in rows.table.iter().flatten() {
             if let (Key::Task(_, id), Row::Task(task)) = (key, row)
                 && task.node == context.relay.node()
                 && task.shim != context.handover.shim_of(*id)
             {
-                pending.rows.entry(key.clone()).or_insert(Some(row.clone()));
+                rows.changed.insert(key.clone());
             }
         }
     }
 
-    /// Moves the pending changes into the table, and returns them.
-    fn take_changes(&mut self) -> Pending {
-        let mut changes = std::mem::take(&mut *self.shared.pending.lock());
-        if changes.complete {
-            self.table = Some(BTreeMap::new());
-        }
-        let Some(table) = &mut self.table else {
-            return Pending::default();
+    /// Takes the rows that the process lacks; none while it is to keep those of an earlier daemon.
+    fn take_changes(&mut self) -> Option<Update> {
+        let rows = &mut *self.shared.rows.lock();
+        self.is_inherited &= rows.table.is_none() || (rows.is_stored && self.running.is_some());
+        let table = rows.table.as_mut().filter(|_| !self.is_inherited)?;
+        let is_complete =
+            std::mem::take(&mut rows.is_new) || self.running.is_none() || self.is_outdated;
+        let mut keys = std::mem::take(&mut rows.changed);
+        let confirmed = match table
+            .get(&Key::Confirm)
+            .filter(|_| keys.contains(&Key::Confirm))
+        {
+            Some(Row::Confirm(index)) => Some(*index),
+            _ => None,
         };
-        for (key, row) in &mut changes.rows {
-            if let (Key::Task(_, id), Some(Row::Task(task))) = (key, &mut *row) {
+        keys.extend(table.keys().take_while(|_| is_complete).cloned());
+        let mut changes = Changes::new();
+        for key in keys {
+            if let (Key::Task(_, id), Some(Row::Task(task))) = (&key, table.get_mut(&key)) {
                 task.shim = self.shared.context.handover.shim_of(*id);
                 self.channels.extend(task.shim.map(Channel::Wasm));
             }
-            match row {
-                Some(row) => table.insert(key.clone(), row.clone()),
-                None => table.remove(key),
-            };
+            let row = table.get(&key).cloned();
+            changes.push((key, row));
         }
-        changes
+        Some(Update {
+            settings: match table.get(&Key::Settings) {
+                Some(Row::Settings(settings)) => Some(settings.clone()),
+                _ => None,
+            },
+            floating: addresses(table).map(|(address, _)| address).collect(),
+            is_complete,
+            changes,
+            confirmed,
+        })
     }
 
-    /// Brings the process up to date and reports; returns true if something has to be tried again.
-    async fn update(&mut self, home: Option<&GatewayHome>) -> bool {
-        let changes = self.take_changes();
-        let confirmed = match changes.rows.get(&Key::Confirm) {
-            Some(Some(Row::Confirm(index))) => Some(*index),
-            _ => None,
-        };
-        let result = match (home, self.table.as_ref().map(|it| it.get(&Key::Settings))) {
-            (Some(home), Some(Some(Row::Settings(settings)))) => {
-                self.serve(home, &settings.clone(), changes).await
-            }
-            (Some(home), Some(_)) => {
+    /// Brings the process up to date and reports; returns the time after which that is needed again.
+    async fn update(&mut self, home: Option<&GatewayHome>) -> Option<Duration> {
+        let mut update = self.take_changes()?;
+        let (confirmed, settings) = (update.confirmed, update.settings.take());
+        let result = match (home, &settings) {
+            (Some(home), Some(settings)) => self.serve(home, settings, update).await,
+            (Some(home), None) => {
                 (self.running, self.listeners) = Default::default();
                 retire_all(home, None).await;
                 Ok(Vec::new())
             }
-            (None, _) | (_, None) => Ok(Vec::new()),
+            (None, _) => Ok(Vec::new()),
         };
         let needs_retry = result.is_err() || self.listeners.are_incomplete;
+        let serves_dns = settings.is_some_and(|it| !it.zones.is_empty());
         let problems = match result {
             Ok(problems) => problems,
             Err(error) => {
@@ -236,7 +261,7 @@ impl Keeper {
             status.confirmed = confirmed.or(status.confirmed);
             is_new || confirmed.is_some()
         });
-        needs_retry
+        (needs_retry.then_some(RETRY_DELAY)).or(serves_dns.then_some(ADDRESS_INTERVAL))
     }
 
     /// Sends the changes to the process, or everything to a new one. Returns the problems.
@@ -244,10 +269,7 @@ impl Keeper {
         &mut self,
         home: &GatewayHome,
         settings: &Serving,
-        Pending {
-            mut complete,
-            mut rows,
-        }: Pending,
+        update: Update,
     ) -> io::Result<Vec<String>> {
         let (address, node) = (
             self.shared.context.address,
@@ -260,11 +282,7 @@ impl Keeper {
             self.next_start = Instant::now() + RETRY_DELAY;
             self.running = Some(Running::start(home, node).await?);
             tracing::info!("gateway started");
-            let all = self.table.iter().flatten();
-            rows = all
-                .map(|(key, row)| (key.clone(), Some(row.clone())))
-                .collect();
-            (complete, self.listeners.are_new) = (true, true);
+            self.listeners.are_new = true;
         }
         let open = self.state().await?.channels;
         for channel in self.channels.clone() {
@@ -272,12 +290,13 @@ impl Keeper {
                 self.open_channel(channel).await?;
             }
         }
-        let rows = rows.into_iter().collect();
+        let (complete, rows) = (update.is_complete, update.changes);
         self.call(&Command::Rows { complete, rows }, &[]).await?;
+        let wanted = listeners::wanted(settings, address, &update.floating);
         // In two steps, because the two ports may have changed places.
-        self.listeners.close_unwanted(settings, address);
+        self.listeners.close_unwanted(&wanted);
         self.send_listeners().await?;
-        let problems = self.listeners.open_missing(settings, address);
+        let problems = self.listeners.open_missing(&wanted, address);
         self.send_listeners().await?;
         if complete {
             retire_all(home, self.running.as_ref().map(|it| it.number)).await;

@@ -5,32 +5,37 @@
 //!   ▲                 ├── listeners          └── the rest, and wake-ups ──► fallback ──► relay, waking
 //!   └──── status ─────┘
 //! ```
-//! Invariants: a process runs exactly while the table has rows. One of an earlier daemon keeps its
-//! table until the leader has sent a new one. The table is in memory only.
+//! Invariants: a process runs exactly while the table has routes. One of an earlier daemon keeps its
+//! table until the leader has sent a new one.
 //! Never: reads a request.
 
 mod fallback;
 mod keeper;
 mod listeners;
 mod process;
+mod rows;
 
 pub use process::retire_all;
 
+use crate::floating::{Floating, Rest};
 use crate::relay::Relay;
 use crate::{Handover, Waking};
 use keeper::Keeper;
 use parking_lot::Mutex;
+use rows::Rows;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
-use wsw_api::ServiceId;
+use wsw_api::gateway::kept::KeptRows;
 use wsw_api::gateway::requests::Requests;
 use wsw_api::gateway::shim::{Answer, Command, Counts};
-use wsw_api::gateway::table::{Changes, Key, Row};
+use wsw_api::gateway::table::{Changes, Key, Row, Table, TaskRow, addresses};
+use wsw_api::offline::Offline;
 use wsw_api::usage::ServedCount;
+use wsw_api::{ServiceId, TaskId};
 
 /// Questions that wait for the process; further ones get no answer.
 const MAX_QUESTIONS: usize = 16;
@@ -54,16 +59,9 @@ pub struct Context {
     pub waking: Arc<Waking>,
 }
 
-/// Changes that the keeper has not taken yet.
-#[derive(Default)]
-struct Pending {
-    complete: bool,
-    rows: BTreeMap<Key, Option<Row>>,
-}
-
 struct Shared {
     context: Context,
-    pending: Mutex<Pending>,
+    rows: Mutex<Rows>,
     changed: Notify,
     /// Services whose updates are judged.
     judged: Mutex<BTreeSet<ServiceId>>,
@@ -73,8 +71,9 @@ struct Shared {
 
 type Question = (Command, oneshot::Sender<Answer>);
 
-/// Handle of the keeper. The process outlives it.
+/// Handle of the keeper, and of the floating addresses in its table. The process outlives it.
 pub struct Gateway {
+    pub floating: Floating,
     shared: Arc<Shared>,
     questions: mpsc::Sender<Question>,
     status: watch::Receiver<Status>,
@@ -86,7 +85,7 @@ impl Gateway {
     pub fn start(context: Context) -> Arc<Self> {
         let shared = Arc::new(Shared {
             context,
-            pending: Mutex::default(),
+            rows: Mutex::default(),
             changed: Notify::new(),
             judged: Mutex::default(),
             fell_back: Notify::new(),
@@ -95,6 +94,7 @@ impl Gateway {
         let (reports, status) = watch::channel(Status::default());
         let keeper = tokio::spawn(Keeper::new(shared.clone(), reports).run(asked));
         Arc::new(Self {
+            floating: Floating::start(shared.context.relay.node()),
             shared,
             questions,
             status,
@@ -102,16 +102,22 @@ impl Gateway {
         })
     }
 
+    /// Gives the floating addresses to other nodes before the daemon stops.
+    pub async fn hand_over_addresses(&self) {
+        let relay = &self.shared.context.relay;
+        let is_alone = (relay.routes().addresses().keys()).all(|node| *node == relay.node());
+        let rest = if is_alone { Rest::Stays } else { Rest::Lingers };
+        self.floating.hand_over(rest).await;
+    }
+
     /// Changes the table. With `complete`, all other rows are removed.
     pub fn apply(&self, complete: bool, rows: Changes) {
         if !complete && rows.is_empty() {
             return;
         }
-        let (mut pending, mut judged) = (self.shared.pending.lock(), self.shared.judged.lock());
+        let (mut own, mut judged) = (self.shared.rows.lock(), self.shared.judged.lock());
         if complete {
             judged.clear();
-            pending.complete = true;
-            pending.rows.clear();
         }
         for row in &rows {
             match row {
@@ -122,8 +128,42 @@ impl Gateway {
                 _ => false,
             };
         }
-        pending.rows.extend(rows);
+        own.apply(complete, rows);
+        self.floating
+            .assign(own.table.iter().flat_map(addresses).collect(), true);
         self.shared.changed.notify_one();
+    }
+
+    /// Returns what has to be stored for these services with kept tasks.
+    pub fn kept(&self, services: &BTreeMap<ServiceId, Offline>) -> KeptRows {
+        let own = self.shared.rows.lock();
+        (own.table.as_ref()).map_or_else(KeptRows::default, |table| KeptRows::of(table, services))
+    }
+
+    /// Serves a stored table, unless a leader has sent one.
+    pub fn restore(&self, table: Table) {
+        let mut own = self.shared.rows.lock();
+        if own.table.is_none() {
+            self.floating.assign(addresses(&table).collect(), false);
+            own.apply(
+                true,
+                table
+                    .into_iter()
+                    .map(|(key, row)| (key, Some(row)))
+                    .collect(),
+            );
+            own.is_stored = true;
+            self.shared.changed.notify_one();
+        }
+    }
+
+    /// Leads the requests for a service to these tasks of this node, until a leader sends its table.
+    pub fn prefer(&self, service: ServiceId, tasks: &[(TaskId, TaskRow)]) {
+        let mut own = self.shared.rows.lock();
+        own.prefer(service, tasks);
+        if !own.changed.is_empty() {
+            self.shared.changed.notify_one();
+        }
     }
 
     pub fn status(&self) -> watch::Receiver<Status> {

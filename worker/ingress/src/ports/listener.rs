@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use wsw_api::subnet::Subnet;
 
 /// Connections that the kernel completes while we are busy; it limits this to `net.core.somaxconn`.
-const BACKLOG: i32 = 4_096;
+pub(crate) const BACKLOG: i32 = 4_096;
 
 /// Opens a non-blocking listening socket.
 pub fn bind(address: Option<IpAddr>, port: u16) -> io::Result<Socket> {
@@ -37,25 +37,33 @@ pub fn other_loopback(address: Option<IpAddr>) -> Option<IpAddr> {
     }
 }
 
+/// Returns the addresses of this machine, each with the name of its interface.
+pub(crate) fn listed_addresses() -> impl Iterator<Item = (String, IpAddr)> {
+    let entries = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    entries.filter_map(|entry| {
+        let address = entry.address?;
+        let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
+        // A link-local address needs its interface.
+        let v6 = address.as_sockaddr_in6().map(|it| it.ip());
+        let own = v4.or(v6.filter(|it| !it.is_unicast_link_local()).map(IpAddr::V6))?;
+        Some((entry.interface_name, own))
+    })
+}
+
 /// Returns the addresses of this machine within the ranges. A single address on loopback counts
-/// although no interface lists it, and an unspecified one stands for its family.
+/// although no interface lists it, and an unspecified one stands for its family. A floating address counts
+/// only where it is named singly.
 pub fn own_addresses(ranges: &[Subnet]) -> Vec<IpAddr> {
-    let listed = nix::ifaddrs::getifaddrs()
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| {
-            let address = entry.address?;
-            let v4 = address.as_sockaddr_in().map(|it| IpAddr::V4(it.ip()));
-            // A link-local address needs its interface.
-            let v6 = address.as_sockaddr_in6().map(|it| it.ip());
-            v4.or(v6.filter(|it| !it.is_unicast_link_local()).map(IpAddr::V6))
-        });
     let single = ranges.iter().filter(|range| {
         matches!(
             (range.base(), range.prefix()),
             (IpAddr::V4(_), 32) | (_, 128)
         )
     });
+    let mut floating = wsw_runtime::floating::present();
+    floating.retain(|address| single.clone().all(|range| range.base() != *address));
+    let listed = listed_addresses().map(|(_, address)| address);
+    let listed = listed.filter(|address| !floating.contains(address));
     let unlisted = single
         .map(Subnet::base)
         .filter(|it| it.is_unspecified() || it.is_ipv4() && it.is_loopback());

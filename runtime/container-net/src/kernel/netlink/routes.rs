@@ -3,7 +3,9 @@
 use super::{ACK, DUMP, HEADER, Message, Socket, attributes, encode};
 use netlink_packet_core::{Emitable, NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::AddressFamily;
-use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
+use netlink_packet_route::address::{
+    AddressAttribute, AddressFlags, AddressHeader, AddressHeaderFlags, AddressMessage,
+};
 use netlink_packet_route::route::{
     RouteAttribute, RouteHeader, RouteIp6Tunnel, RouteIpTunnel, RouteLwEnCapType,
     RouteLwTunnelEncap, RouteMessage, RouteMetric, RouteProtocol, RouteScope, RouteType,
@@ -13,6 +15,50 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 /// Flags of a request that creates or replaces.
 const PUT: u16 = ACK | NLM_F_CREATE | NLM_F_REPLACE;
+
+/// `IFA_RT_PRIORITY`: the metric of an address.
+const METRIC: u16 = 9;
+
+/// Single address on an interface, whose metric marks its owner: it has no route that the metric would rank.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Marked {
+    pub address: IpAddr,
+    pub link: u32,
+    pub mark: u32,
+}
+
+impl Marked {
+    fn message(&self) -> AddressMessage {
+        let mut body = address_message(
+            self.link,
+            self.address,
+            if self.address.is_ipv4() { 32 } else { 128 },
+        );
+        body.attributes.push(AddressAttribute::Local(self.address));
+        body
+    }
+
+    fn read(message: &[u8]) -> Option<Self> {
+        let header = AddressHeader::parse(message.get(HEADER..)?).ok()?;
+        let rest = message.get(HEADER + header.buffer_len()..)?;
+        let part = |wanted: u16| {
+            attributes(rest).find_map(|(kind, value)| (kind == wanted).then_some(value))
+        };
+        Some(Self {
+            address: single_address(header.prefix_len, part(libc::IFA_ADDRESS)?)?,
+            link: header.index,
+            mark: u32::from_ne_bytes(part(METRIC)?.try_into().ok()?),
+        })
+    }
+}
+
+fn single_address(prefix: u8, bytes: &[u8]) -> Option<IpAddr> {
+    match prefix {
+        32 => Some(IpAddr::from(<[u8; 4]>::try_from(bytes).ok()?)),
+        128 => Some(IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?)),
+        _ => None,
+    }
+}
 
 /// Route of one address range.
 #[derive(Debug, Clone, Copy)]
@@ -68,6 +114,39 @@ impl Socket {
         let mut body = address_message(index, address.into(), prefix);
         body.header.flags = AddressHeaderFlags::Nodad;
         self.ask(Message::new(libc::RTM_NEWADDR, PUT, &encode(&body)))
+    }
+
+    /// Adds an address that is never chosen as a source, or renews it. The kernel removes it after this many
+    /// seconds; never after `u32::MAX`.
+    pub(crate) fn put_marked(&self, own: &Marked, seconds: u32) -> io::Result<()> {
+        let mut body = own.message();
+        body.attributes.push(AddressAttribute::Flags(
+            AddressFlags::Nodad | AddressFlags::Noprefixroute,
+        ));
+        // `struct ifa_cacheinfo`: it is preferred for no time.
+        let times = [0, seconds, 0, 0].map(u32::to_ne_bytes).concat();
+        let message = Message::new(libc::RTM_NEWADDR, PUT, &encode(&body));
+        self.ask(
+            message
+                .attribute(libc::IFA_CACHEINFO, &times)
+                .attribute(METRIC, &own.mark.to_ne_bytes()),
+        )
+    }
+
+    pub(crate) fn remove_marked(&self, own: &Marked) -> io::Result<()> {
+        self.ask(Message::new(
+            libc::RTM_DELADDR,
+            ACK,
+            &encode(&own.message()),
+        ))
+    }
+
+    /// Lists the single addresses with a metric.
+    pub(crate) fn marked(&self) -> io::Result<Vec<Marked>> {
+        let mut all = Vec::new();
+        let request = Message::new(libc::RTM_GETADDR, DUMP, &encode(&AddressHeader::default()));
+        self.dump(request, |message| all.extend(Marked::read(message)))?;
+        Ok(all)
     }
 
     /// Adds a route, or replaces the one to the same range.
@@ -187,10 +266,6 @@ fn host(message: &[u8], link: u32) -> Option<IpAddr> {
     let part = |wanted: u16| attributes(rest).find(|(kind, _)| *kind == wanted);
     let (_, index) = part(libc::RTA_OIF)?;
     let (_, destination) = part(libc::RTA_DST)?;
-    let address = match header.destination_prefix_length {
-        32 => IpAddr::from(<[u8; 4]>::try_from(destination).ok()?),
-        128 => IpAddr::from(<[u8; 16]>::try_from(destination).ok()?),
-        _ => return None,
-    };
+    let address = single_address(header.destination_prefix_length, destination)?;
     (header.table == libc::RT_TABLE_MAIN && index == link.to_ne_bytes()).then_some(address)
 }
