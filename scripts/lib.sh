@@ -295,3 +295,16 @@ guest_environment() { # TRIPLE
   [ -z "$(cat "$(toolchain_file "$1")")" ] || export PATH=$tools:$tools/gcc-ld:$PATH
   unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS CARGO_BUILD_TARGET
 }
+
+# Unpacks packages in the cache directory, with the libraries that the machine lacks for them. Installing
+# them would start their servers.
+fetch_servers() { # DIRECTORY PACKAGE…
+  local package directory=$cache/$1 libraries
+  [ ! -d "$directory" ] || return 0
+  say "fetching ${*:2}"
+  libraries=$(other_apt "$codename" apt-get install -s -q --no-install-recommends -o Dir::State::Status=/var/lib/dpkg/status "${@:2}" |
+    sed -n 's/^Inst \(lib[^ ]*\) (.*/\1/p') || return 1
+  rm -rf "$directory.part"
+  for package in "${@:2}" $libraries; do unpack_deb "$codename" "$package" "$directory.part" || return 1; done
+  mv "$directory.part" "$directory"
+}

@@ -57,6 +57,7 @@ mod discovery;
 mod doctor;
 mod evidence;
 mod faults_reports;
+mod front_door;
 mod gateway;
 mod gateway_certificates;
 mod gateway_traefik;

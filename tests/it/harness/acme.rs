@@ -57,13 +57,18 @@ pub struct Pebble {
     directory: tempfile::TempDir,
     address: Ipv4Addr,
     proxy: Arc<Proxy>,
-    _programs: [Follow; 2],
+    _programs: Vec<Follow>,
     _runtime: tokio::runtime::Runtime,
 }
 
 impl Pebble {
     /// Starts an authority whose certificates are valid for this many seconds.
     pub fn start(host: &Host, validity: u32) -> Self {
+        Self::start_with(host, validity, &json!({}), true)
+    }
+
+    /// The same with further settings. Without its own DNS server it asks the host's [`super::name_servers`].
+    pub fn start_with(host: &Host, validity: u32, more: &serde_json::Value, has_dns: bool) -> Self {
         host.enter_thread();
         let (directory, address) = (tempfile::tempdir().unwrap(), host.v4);
         let own = rcgen::generate_simple_self_signed([address.to_string()]).unwrap();
@@ -71,12 +76,15 @@ impl Pebble {
             std::fs::write(directory.path().join(name), text).unwrap();
             directory.path().join(name)
         };
-        let config = json!({"pebble": {
+        let mut config = json!({"pebble": {
             "listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
             "certificate": file("cert", own.cert.pem()), "privateKey": file("key", own.signing_key.serialize_pem()),
             "httpPort": 80, "tlsPort": 443, "keyAlgorithm": "ecdsa",
             "profiles": {"default": {"description": "", "validityPeriod": validity}},
         }});
+        for (name, value) in more.as_object().unwrap() {
+            config["pebble"][name] = value.clone();
+        }
         let mut dns = Command::new(program("pebble-challtestsrv"));
         dns.args(
             [
@@ -100,7 +108,8 @@ impl Pebble {
                 ("PEBBLE_AUTHZREUSE", "0"),
                 ("PEBBLE_WFE_NONCEREJECT", "0"),
             ]);
-        let programs = [Follow::start(&mut dns), Follow::start(&mut pebble)];
+        let programs = has_dns.then_some(&mut dns).into_iter().chain([&mut pebble]);
+        let programs = programs.map(Follow::start).collect();
         file("root", curl(&["https://127.0.0.1:15000/roots/0"]));
         curl(&["https://127.0.0.1:14000/dir"]);
         let tls = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
@@ -164,6 +173,14 @@ impl Pebble {
         let seen = self.proxy.seen.lock();
         seen.iter()
             .filter(|(path, _)| path == "/sign-me-up")
+            .count()
+    }
+
+    /// Number of requests to check a challenge.
+    pub fn checks(&self) -> usize {
+        let seen = self.proxy.seen.lock();
+        seen.iter()
+            .filter(|(path, _)| path.starts_with("/chalZ"))
             .count()
     }
 

@@ -21,7 +21,7 @@ http {
         location / { return 200 "Hello from $hostname!\n"; }
         location /wait/ { limit_rate 100; return 200 "Hello from $hostname!\n"; }
         location /bytes/ { access_log /dev/stdout written; return 200 x; }
-        location /headers { return 200 "cookie: $http_cookie\nforwarded: $http_forwarded\nauthorization: $http_authorization\nx-forwarded-for: $http_x_forwarded_for\nx-forwarded-host: $http_x_forwarded_host\nx-forwarded-prefix: $http_x_forwarded_prefix\nx-forwarded-proto: $http_x_forwarded_proto\nx-forwarded-user: $http_x_forwarded_user\nx-real-ip: $http_x_real_ip\n"; }
+        location /headers { return 200 "cookie: $http_cookie\nforwarded: $http_forwarded\nauthorization: $http_authorization\nx-auth-request-user: $http_x_auth_request_user\nx-forwarded-for: $http_x_forwarded_for\nx-forwarded-host: $http_x_forwarded_host\nx-forwarded-prefix: $http_x_forwarded_prefix\nx-forwarded-proto: $http_x_forwarded_proto\nx-forwarded-user: $http_x_forwarded_user\nx-real-ip: $http_x_real_ip\n"; }
     }
 }"#;
 
@@ -34,7 +34,7 @@ pub enum Kind {
 /// A swarm whose clients are on the manager's host.
 pub struct Site {
     pub cluster: Cluster,
-    pub _net: Net,
+    pub net: Net,
     pub kind: Kind,
 }
 
@@ -51,6 +51,38 @@ impl Site {
         let net = Net::of(nodes);
         let cluster = Cluster::on(&net);
         net.hosts[0].enter_thread();
+        Self::with(net, cluster, kind)
+    }
+
+    /// A swarm with one more host, which has no node and on which its clients are. Its nodes reach an authority
+    /// there, and store secrets with keys of their own.
+    pub fn with_outside(nodes: usize, kind: Kind) -> Self {
+        let net = Net::of(nodes + 1);
+        let node = |at| {
+            let mut setup = super::acme::client_of(&net.hosts[nodes]);
+            setup.flags.extend([
+                "--offline-key".into(),
+                format!("{}/key{at}", net.directory().display()),
+            ]);
+            net.node_with(at, setup)
+        };
+        let cluster = Cluster {
+            manager: node(0),
+            workers: (1..nodes).map(node).collect(),
+        };
+        cluster.manager.line("swarm init").ok();
+        cluster.workers.iter().for_each(|node| cluster.join(node));
+        cluster.wait_states(&["ready"], nodes);
+        cluster.load_infinite();
+        net.hosts[nodes].enter_thread();
+        Self::with(net, cluster, kind)
+    }
+
+    pub fn outside(&self) -> &super::Host {
+        self.net.hosts.last().expect("it has hosts")
+    }
+
+    fn with(net: Net, cluster: Cluster, kind: Kind) -> Self {
         if kind == Kind::Container {
             let [nginx, ..] = program_images(cluster.manager.directory());
             for node in cluster.nodes() {
@@ -58,11 +90,7 @@ impl Site {
             }
             store(&cluster.manager, "config", "nginx", NGINX);
         }
-        Self {
-            cluster,
-            _net: net,
-            kind,
-        }
+        Self { cluster, net, kind }
     }
 
     /// Creates a web server. Flags with a `=` and without a `-` in front are labels below `wsw.http.`.
@@ -123,7 +151,12 @@ pub struct Visitor {
 
 impl Visitor {
     pub fn at(node: &Node) -> Self {
-        let flags = vec![format!("--connect-to"), format!("::{}:", node.addr())];
+        Self::of(&node.addr().to_string())
+    }
+
+    /// An IPv6 address is in brackets.
+    pub fn of(address: &str) -> Self {
+        let flags = vec![format!("--connect-to"), format!("::{address}:")];
         Self { flags }
     }
 

@@ -29,6 +29,7 @@ mod leftovers;
 mod load;
 mod managers;
 mod memory;
+pub mod name_servers;
 mod net;
 mod node;
 pub mod overlay;
@@ -43,6 +44,7 @@ mod registry;
 mod release;
 mod remains;
 pub mod root_authority;
+pub mod servers;
 pub mod shop;
 pub mod spin;
 pub mod ssh;
@@ -117,7 +119,7 @@ pub fn has_conda_programs() -> Prerequisite<'static> {
     of_conda(conda_program("docker"))
 }
 
-fn of_conda(program: std::path::PathBuf) -> Prerequisite<'static> {
+pub fn of_conda(program: std::path::PathBuf) -> Prerequisite<'static> {
     match program.exists() || wsw_test_support::prerequisites::is_installed("micromamba") {
         true => Prerequisite::Path(program, "run scripts/setup"),
         false => Prerequisite::Feature("micromamba", false),

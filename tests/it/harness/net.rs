@@ -40,6 +40,7 @@ pub struct Net {
     hidden: Vec<String>,
     /// Pairs of switch ports, source first, between which frames are dropped.
     cuts: Mutex<BTreeSet<(u8, u8)>>,
+    directory: tempfile::TempDir,
 }
 
 impl Host {
@@ -47,6 +48,21 @@ impl Host {
     /// otherwise the same environment.
     pub fn enter(&self) -> Command {
         inside(&self.namespace)
+    }
+
+    /// Runs a command of `ip`.
+    #[track_caller]
+    pub fn ip(&self, line: &str) {
+        ip(Some(&self.namespace), line);
+    }
+
+    /// Returns the line of `ip addr` about an address; none if the host does not have it.
+    pub fn address(&self, address: &str) -> Option<String> {
+        let listed = Command::new("ip")
+            .args(["-n", &self.namespace, "-o", "addr", "show", "to", address])
+            .output();
+        let text = String::from_utf8(listed.expect("ip is installed").stdout);
+        text.ok().filter(|it| !it.is_empty())
     }
 
     /// Deletes the nftables tables of a daemon, as a reboot does.
@@ -104,6 +120,7 @@ impl Net {
             hosts: Vec::new(),
             hidden: Vec::new(),
             cuts: Mutex::default(),
+            directory: tempfile::tempdir().expect("there is a temporary directory"),
         };
         ip(None, &format!("netns add {}", net.switch));
         // Plain switch without multicast snooping or spanning tree.
@@ -115,6 +132,11 @@ impl Net {
             net.plug(number);
         }
         net
+    }
+
+    /// A directory that lasts as long as the network.
+    pub fn directory(&self) -> &std::path::Path {
+        self.directory.path()
     }
 
     fn plug(&mut self, number: u8) {

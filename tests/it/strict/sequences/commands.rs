@@ -29,7 +29,8 @@ pub const COMMANDS: &[Command] = &[
     (2, |it| on_service(it, "rm")),
     (3, scale),
     (1, in_stages),
-    (5, prune),
+    (4, prune),
+    (1, other_address),
     (3, drain),
     (4, move_volume),
     (3, leave_and_join),
@@ -166,6 +167,20 @@ fn follow_tag(it: &mut Operator) {
         "service update -d --label-add wsw.follow=@daily {service}"
     ));
     assert_ne!(it.wsw(&format!("service refresh {service}")).code, 0);
+}
+
+/// The address then moves with the drains, faults and restores that follow.
+fn other_address(it: &mut Operator) {
+    let file = it.node(0).directory().join("gateway.yml");
+    std::fs::write(
+        &file,
+        format!("addresses: [10.77.0.{}]", 50 + it.dice.below(2)),
+    )
+    .unwrap();
+    for verb in ["create", "update"] {
+        it.wsw(&format!("config {verb} wsw-gateway {}", file.display()));
+    }
+    it.wsw("route ls");
 }
 
 fn run_once(it: &mut Operator) {
