@@ -77,7 +77,7 @@ fn login_admits_only_its_users(kind: Kind) {
     );
 
     site.line("service stop auth").ok();
-    user.wait(URL, 503);
+    assert!(user.wait(URL, 503).body.contains("the login"));
 }
 
 fn rate_is_limited_for_each_client(kind: Kind) {
@@ -155,6 +155,10 @@ fn errors_have_pages(kind: Kind) {
         (page.header("content-type"), &*page.body),
         (Some("text/html; charset=utf-8"), "<p>Back at noon</p>")
     );
+    let head = visitor
+        .with(&["--head", "--http2-prior-knowledge"])
+        .get(URL);
+    assert_eq!(head.status, 503);
     store(&site, "config", "sorry", "<p>Back at one</p>");
     until_value(
         "the new page",

@@ -10,6 +10,8 @@ use crate::{forward, peer};
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::time::timeout;
 use wsw_api::gateway::route::{BasicAuth, ForwardAuth, HeaderChanges, Middleware};
 
 const FORBIDDEN: Refusal = Refusal(StatusCode::FORBIDDEN, "this address has no access");
@@ -22,6 +24,12 @@ const NO_VERDICT: Refusal = Refusal(
     StatusCode::SERVICE_UNAVAILABLE,
     "the address of the login is not valid",
 );
+const NO_LOGIN: Refusal = Refusal(
+    StatusCode::SERVICE_UNAVAILABLE,
+    "the login of this route does not answer",
+);
+/// Longest wait for the verdict of a login.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The response that ends a request before it reaches its task.
 pub struct Answer(pub Box<Response<Payload>>);
@@ -242,8 +250,11 @@ async fn forward_auth(
     fields.insert("x-forwarded-method", value(request.head.method.to_string()));
     fields.insert("x-forwarded-uri", value(request.target().to_string()));
     let service = shared.table.read().service(auth.target.service).cloned();
-    let receiver = (&*service.ok_or(forward::NO_TASK)?, &auth.target);
-    let (mut verdict, _assignment) = forward::send(shared, receiver, ("", None), question).await?;
+    let receiver = (&*service.ok_or(NO_LOGIN)?, &auth.target);
+    let sent = forward::send(shared, receiver, ("", None), question);
+    let (mut verdict, _assignment) = (timeout(LOGIN_TIMEOUT, sent).await)
+        .map_err(|_| NO_LOGIN)?
+        .map_err(|Refusal(status, _)| Refusal(status, NO_LOGIN.1))?;
     if !verdict.status().is_success() {
         headers::remove_hop_by_hop(verdict.headers_mut());
         return Err(Answer(Box::new(verdict.map(Payload::Stream))));

@@ -54,6 +54,7 @@ pub async fn handle(
 ) -> Result<Response<Reply>, Infallible> {
     let is_http2 = request.version() == Version::HTTP_2;
     peer.is_http2.store(is_http2, Relaxed);
+    let is_head = request.method() == Method::HEAD;
     let has_body = !is_http2 && !request.body().is_end_stream();
     peer.has_body.store(has_body, Relaxed);
     let mut visit = Visit::begin(peer.clone(), &request);
@@ -70,6 +71,10 @@ pub async fn handle(
     };
     if let Some(page) = visit.error_page() {
         error_pages::show(&peer.shared, page, &mut response);
+    }
+    if is_http2 && is_head {
+        // hyper leaves the body out for HTTP/1 only.
+        *response.body_mut() = Payload::default();
     }
     *response.version_mut() = Version::HTTP_11;
     visit.status = Some(response.status());
