@@ -315,6 +315,8 @@ async fn announce_in_dns(
             values.push(offered.ok_or_else(missing)?.key_authorization().dns_value());
         }
     }
+    // An authority may shuffle them, and the next attempt must wait for the same run of a job.
+    values.sort();
     let stored = &mut job.own.order.as_mut().context("no order")?.challenge;
     if !matches!(stored, Some(Challenge::Dns(known)) if values.iter().all(|it| known.contains(it)))
     {

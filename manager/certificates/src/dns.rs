@@ -112,17 +112,13 @@ impl Resolver {
             let servers = self.servers_above(&name).await.with_context(|| {
                 format!("the leader finds no name server for {name}; check acme-resolvers")
             })?;
-            let question = (name.as_str(), RecordType::CNAME);
-            let answer = match ask(&all_of(&servers), question, false).await {
-                // A firewall may allow the resolver alone.
-                None => ask(&self.0, question, true).await,
-                answer => answer,
-            };
-            let records = answer.map_or_else(Vec::new, |it| [it.answers, it.authorities].concat());
-            let alias = data_of(&records, &name).find_map(|data| match data {
-                RData::CNAME(target) => Some(text(target)),
-                _ => None,
-            });
+            let (mut alias, records) = self.alias(&servers, &name).await;
+            if let Some((_, parent)) = name.split_once('.').filter(|_| alias.is_some()) {
+                // The alias of a wildcard ends when the name gets a record of its own.
+                let sibling = format!("wsw-{:x}.{parent}", rand::random::<u64>());
+                let (of_wildcard, _) = self.alias(&servers, &sibling).await;
+                alias = alias.filter(|own| Some(own) != of_wildcard.as_ref());
+            }
             match (alias, servers_in(&records, &name)) {
                 (Some(target), _) => name = target,
                 (None, own) if own.is_empty() => return Ok((name, servers)),
@@ -130,6 +126,22 @@ impl Resolver {
             }
         }
         bail!("the aliases of {name} form a loop")
+    }
+
+    /// Returns the target of a name's CNAME record, and all records of the answer.
+    async fn alias(&self, servers: &[Server], name: &str) -> (Option<String>, Vec<Record>) {
+        let question = (name, RecordType::CNAME);
+        let answer = match ask(&all_of(servers), question, false).await {
+            // A firewall may allow the resolver alone.
+            None => ask(&self.0, question, true).await,
+            answer => answer,
+        };
+        let records = answer.map_or_else(Vec::new, |it| [it.answers, it.authorities].concat());
+        let alias = data_of(&records, name).find_map(|data| match data {
+            RData::CNAME(target) => Some(text(target)),
+            _ => None,
+        });
+        (alias, records)
     }
 
     /// Returns the servers to which the zone above a name leads it; none if that zone does not answer.

@@ -137,6 +137,8 @@ fn records_are_removed_after_a_refusal() {
     let site = Site::with_outside(1, Kind::Wasm);
     let (dns, authority) = internet(site.outside(), &site, SETTINGS);
     nsupdate_job(&site, "example.com", "true");
+    // It makes an alias of the challenge's name, too, to which the job cannot write.
+    dns.add(SERVERS[0], "*.example.com. 0 CNAME balancer.example.net.");
     let refusal =
         r#"{"type": "urn:ietf:params:acme:error:caa", "detail": "not for us", "status": 403}"#;
     // The second attempt follows soon, and the third after minutes.

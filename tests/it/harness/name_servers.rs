@@ -105,7 +105,8 @@ impl NameServers {
     /// Returns the TXT records of a name at the first server.
     pub fn texts(&self, name: &str) -> Vec<String> {
         let all = self.dig(SERVERS[0], &format!("+short {name} TXT"));
-        all.lines().map(str::to_owned).collect()
+        let texts = all.lines().filter(|line| line.starts_with('"'));
+        texts.map(str::to_owned).collect()
     }
 
     /// Adds a record such as `www.example.com. 0 A 192.0.2.1` at one server.
