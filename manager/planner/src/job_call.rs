@@ -37,12 +37,26 @@ pub enum Step {
     Failed(String),
 }
 
+/// Returns the service of a job; the error says why it cannot be called.
+pub(crate) fn find<'a>(view: &'a Store, job: &str) -> Result<&'a Service, String> {
+    let service = view.service_by_name(job);
+    let service = service.ok_or_else(|| format!("the job {job} does not exist"))?;
+    match service.spec.mode {
+        // The copy of a server would never end.
+        ServiceMode::Replicated { replicas: 1.. } | ServiceMode::Global => Err(format!(
+            "service {job} is no job; create one with --replicas 0"
+        )),
+        _ => Ok(service),
+    }
+}
+
 impl Call {
     /// `has_started` is false until a [`Step::Start`] or a [`Step::Wait`]: a failure before that is an old one.
     pub fn step(&self, view: &Store, has_started: bool) -> Step {
         let job = &self.job;
-        let Some(original) = view.service_by_name(job) else {
-            return Step::Failed(format!("the job {job} does not exist"));
+        let original = match find(view, job) {
+            Ok(original) => original,
+            Err(why) => return Step::Failed(why),
         };
         let spec = Box::new(self.copy(original));
         let name = spec.annotations.name.clone();
@@ -174,6 +188,9 @@ mod tests {
     fn a_call_is_continued_replaced_or_repeated() {
         let (mut world, first, second) = (World::latest(1), call("1"), call("{{2"));
         assert!(matches!(first.step(&world.store, false), Step::Failed(_)));
+        world.create(spec("server", 1));
+        assert!(find(&world.store, "server").is_err());
+        let mut world = World::latest(1);
         world.create(spec("hook", 0));
         assert_eq!(start(&mut world, &first), 1);
         assert_eq!(start(&mut world, &first), 0, "a new leader waits for it");

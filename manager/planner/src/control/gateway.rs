@@ -2,7 +2,7 @@
 
 use super::Decision;
 use crate::Store;
-use crate::gateway::{Routing, certificates, has_labels, payload as find_payload};
+use crate::gateway::{Routing, certificates, has_labels, payload as find_payload, why_disabled};
 use crate::refusal::{invalid, out_of_sequence};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::floating::Holder;
-use wsw_api::gateway::certificate::Certificate;
+use wsw_api::gateway::certificate::{Certificate, hosts};
 use wsw_api::gateway::labels;
 use wsw_api::gateway::route::{Rule, Tls};
 use wsw_api::gateway::settings::{CONFIG, Settings};
@@ -53,17 +53,14 @@ pub(super) fn check_service(
                 certificates::order(host, &Tls::Auto, &routing.settings.acme).is_some();
             route.tls == Some(Tls::Auto) && sources.get(host) == Some(&Tls::Auto) && !is_ordered
         };
-        // A login, or a middleware of Traefik, may belong to a service that is created next.
+        own.warnings.extend(why_disabled(route));
         match (&route.target, &route.rule) {
             (_, Rule::Prefix { host, .. }) if has_no_issuer(host) => own.errors.push(format!(
                 "label {HTTP_TLS}: the wildcard {host} needs secret:NAME, internal or off, or its domain in acme-dns of the config {CONFIG}"
             )),
             (Ok(_), _) => {}
-            (Err(why), Rule::Prefix { .. }) if why.ends_with(labels::NO_LOGIN) => {
-                own.warnings.push(format!("route {} is disabled: {why}", route.name));
-            }
-            (Err(why), Rule::Prefix { .. }) => own.errors.push(why.clone()),
-            (Err(why), Rule::Traefik { .. }) => own.warnings.push(format!("disabled {why}")),
+            (Err(_), _) if why_disabled(route).is_some() => {}
+            (Err(why), _) => own.errors.push(why.clone()),
         }
     }
     if let Some(error) = own.errors.first() {
@@ -185,8 +182,14 @@ fn set_certificate(
 
 fn renew(view: &Store, host: &str) -> Result<Decision> {
     let routing = Routing::of(view);
-    let source = routing.certificates().remove(host);
-    let order = source.and_then(|it| certificates::order(host, &it, &routing.settings.acme));
+    let (mut sources, acme) = (routing.certificates(), &routing.settings.acme);
+    let order = match sources.remove(host) {
+        Some(source) => certificates::order(host, &source, acme),
+        // Each name in the certificate of a domain stands for it.
+        None => (sources.iter())
+            .filter_map(|(other, source)| certificates::order(other, source, acme))
+            .find(|(name, _)| hosts(name).iter().any(|it| it == host)),
+    };
     let Some((name, _)) = order else {
         return Err(Error::not_found(format!(
             "no route has the host {host} with a certificate that wsw orders"

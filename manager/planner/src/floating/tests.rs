@@ -15,7 +15,7 @@ fn say(world: &mut World, node: u64, standing: Standing) {
 
 /// Plans, and returns the number of the holder.
 fn holder(world: &mut World) -> Option<u64> {
-    world.settle();
+    world.lead();
     let own = world.store.holders().get(&ADDRESS)?;
     (1..=3).find(|number| node_id(*number) == own.node)
 }

@@ -8,7 +8,7 @@ pub mod certificates;
 #[cfg(test)]
 mod tests;
 
-use crate::Store;
+use crate::{Store, job_call};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::access::{Grant, Kind, Name};
@@ -16,7 +16,7 @@ use wsw_api::automation::STACK;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::{self, Owner};
 use wsw_api::gateway::route::{Matcher, Route, Rule, Schemes, Target, Tls};
-use wsw_api::gateway::settings::{Acme, DNS_PORT, Serving, Settings};
+use wsw_api::gateway::settings::{Acme, CONFIG, DNS_PORT, Serving, Settings, Solver};
 use wsw_api::gateway::traefik::{self, Translator};
 use wsw_api::gateway::{DEFAULT_PORT, host};
 use wsw_api::id::ServiceId;
@@ -45,6 +45,17 @@ pub struct ServiceRoutes {
     pub errors: Vec<String>,
     /// Labels without effect.
     pub warnings: Vec<String>,
+}
+
+/// Returns the warning for a disabled route that is accepted nevertheless: its login, or a middleware of
+/// Traefik, may belong to a service that is created next.
+pub(crate) fn why_disabled(route: &Route) -> Option<String> {
+    let why = route.target.as_ref().err()?;
+    match route.rule {
+        Rule::Prefix { .. } => (why.ends_with(labels::NO_LOGIN))
+            .then(|| format!("route {} is disabled: {why}", route.name)),
+        Rule::Traefik { .. } => Some(format!("disabled {why}")),
+    }
 }
 
 /// True if a service has labels that may describe a route.
@@ -142,7 +153,25 @@ impl Routing {
             routing.services.insert(*id, own);
         }
         routing.yield_ports(view);
+        routing.warn_of_jobs(view);
         routing
+    }
+
+    /// A job is called rarely, and it is too late then to find that it is gone.
+    fn warn_of_jobs(&mut self, view: &Store) {
+        let Settings {
+            addresses, acme, ..
+        } = &self.settings;
+        let of_domains = acme.dns.values().filter_map(|solver| match solver {
+            Solver::Job(job) => Some(job),
+            Solver::Gateways(_) => None,
+        });
+        let jobs: BTreeSet<_> = addresses.values().flatten().chain(of_domains).collect();
+        let errors = jobs
+            .iter()
+            .filter_map(|job| job_call::find(view, job).err());
+        self.warnings
+            .extend(errors.map(|why| format!("config {CONFIG}: {why}")));
     }
 
     /// Leaves a port to the service that has published it.

@@ -2,7 +2,7 @@
 
 use super::{dependencies, writes};
 use crate::control::{self, release};
-use crate::gateway::Routing;
+use crate::gateway::{Routing, why_disabled};
 use crate::handover::Handover;
 use crate::{Mint, Store};
 use std::collections::BTreeMap;
@@ -10,7 +10,6 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::{Entry, Outcome};
 use wsw_api::error::{Error, Result};
-use wsw_api::gateway::labels::NO_LOGIN;
 use wsw_api::registry::AuthFrom;
 use wsw_api::release::{MAX_RELEASE_SERVICES, Part, Release, Step};
 use wsw_api::time::Time;
@@ -51,7 +50,7 @@ pub fn review(
             "service {taker} takes over {data} from {giver}, which cannot be updated before it; run `wsw service stop {giver}` first"
         ))
     })?;
-    let mut all = Vec::new();
+    let (mut all, mut disabled) = (Vec::new(), Vec::new());
     for part in order {
         let (name, spec) = (&part.name, part.spec.as_deref());
         let Some(write) = writes::write(&copy, name, spec, part.auth.clone(), AuthFrom::Spec)
@@ -64,17 +63,34 @@ pub fn review(
             ..error
         })?;
         if let Outcome::ServiceCreated { warnings, .. } | Outcome::Warnings(warnings) = outcome {
-            all.extend(warnings.iter().map(|text| named(text)));
+            let may_pass = warnings.iter().any(|text| text.contains("disabled"));
+            let routing = if may_pass {
+                Routing::of(&copy)
+            } else {
+                Routing::default()
+            };
+            let passing = disabled_routes(&copy, &routing, name);
+            disabled.extend((!passing.is_empty()).then_some(name));
+            let lasting = warnings.iter().filter(|text| !passing.contains(text));
+            all.extend(lasting.map(|text| named(text)));
         }
     }
-    // A login may have been written after the service that names it.
-    if all.iter().any(|it| it.ends_with(NO_LOGIN)) {
+    // What a route has lacked may have been written after its service.
+    if !disabled.is_empty() {
         let routing = Routing::of(&copy);
-        let routes = routing.services.values().flat_map(|it| &it.routes);
-        let reasons = Vec::from_iter(routes.filter_map(|it| it.target.as_ref().err()));
-        all.retain(|it| !it.ends_with(NO_LOGIN) || reasons.iter().any(|why| it.ends_with(*why)));
+        for name in disabled {
+            let now = disabled_routes(&copy, &routing, name);
+            all.extend(now.iter().map(|text| format!("service {name}: {text}")));
+        }
     }
     Ok(all)
+}
+
+/// Returns the warnings about the disabled routes of a service.
+fn disabled_routes(view: &Store, routing: &Routing, name: &str) -> Vec<String> {
+    let own = (view.service_by_name(name)).and_then(|service| routing.services.get(&service.id));
+    let routes = own.into_iter().flat_map(|it| &it.routes);
+    routes.filter_map(why_disabled).collect()
 }
 
 /// Returns the services in an order in which a release can write them. An error has a service that would
