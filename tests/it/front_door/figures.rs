@@ -178,7 +178,7 @@ mod long {
             String::from_iter((0..ROUNDS).map(|at| format!("\n  d{at}.example.com: self")));
         let (dns, authority) = internet(site.outside(), &site, &format!("acme-dns:{domains}"));
         dns.add(SERVERS[0], "gateway.example.com. 0 A 10.77.0.2");
-        site.serve("web", "");
+        site.serve("web", "--replicas=1");
         report("from the label to a certificate on three nodes", |at| {
             dns.add(
                 SERVERS[0],
