@@ -262,7 +262,7 @@ mod tests {
                 "heartbeat: use a mapping",
             ),
             ("heartbeat: {}".into(), "heartbeat.secret: it is missing"),
-            ("receivers:\n- a: b".into(), "line 2"),
+            ("receivers:\n- a: b".into(), "receivers: use a mapping"),
             (receiver(""), "receivers.a.format: it is missing"),
             (receiver("format: irc"), "a.format: use slack"),
             (receiver("secret: https://sesame"), "a.secret: use the name"),

@@ -140,7 +140,7 @@ fn wrong_descriptors_change_nothing() {
         (&resolve, &[], "0 descriptors instead of 2"),
         (&resolve, &[udp], "1 descriptors instead of 2"),
         (&resolve, &[udp, tcp, udp], "3 descriptors instead of 2"),
-        (&resolve, &[udp; 120], "too large"),
+        (&resolve, &[udp; 253], "too large"),
         (&resolve, &[tcp, udp], "no UDP socket"),
         (&resolve, &[udp, udp], "no listening socket"),
         (&carry, &[udp], "1 descriptors instead of 2"),
