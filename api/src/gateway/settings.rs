@@ -191,7 +191,12 @@ impl Settings {
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let wrong = |wanted: &str| format!("{value:?} is not valid; use {wanted}");
-        let flag = || value.parse().map_err(|_| wrong("true or false"));
+        let flag = || {
+            value
+                .to_lowercase()
+                .parse()
+                .map_err(|_| wrong("true or false"))
+        };
         let port = || match value.parse() {
             Ok(port @ 1..) => Ok(Some(port)),
             _ if value == "off" => Ok(None),
