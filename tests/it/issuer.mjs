@@ -1,19 +1,25 @@
 // An issuer of OpenID Connect for the tests: oidc-provider, with new keys at each start.
 // Arguments: the directory of its packages, the port, and the files of its certificate and key.
 // Two further paths stand in for a CI service and for a person with a browser.
-import { generateKeyPairSync, randomUUID, sign } from "node:crypto";
+import { createPrivateKey, generateKeyPairSync, randomUUID, sign } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:https";
 
 const [packages, port, cert, key] = process.argv.slice(2);
 const { default: Provider } = await import(`${packages}/node_modules/oidc-provider/lib/index.js`);
 const issuer = `https://127.0.0.1:${port}`;
-const pairs = {
-  RS256: generateKeyPairSync("rsa", { modulusLength: 2048 }),
-  ES256: generateKeyPairSync("ec", { namedCurve: "P-256" }),
+// The detour through PEM avoids a deadlock of Node.js 20: the export of a generated key holds a lock that the
+// garbage collector needs for the job that has generated it.
+function generate(type, options) {
+  const privateKeyEncoding = { type: "pkcs8", format: "pem" };
+  return createPrivateKey(generateKeyPairSync(type, { ...options, privateKeyEncoding }).privateKey);
+}
+const signers = {
+  RS256: generate("rsa", { modulusLength: 2048 }),
+  ES256: generate("ec", { namedCurve: "P-256" }),
 };
-const keys = Object.entries(pairs).map(([alg, pair]) => ({
-  ...pair.privateKey.export({ format: "jwk" }),
+const keys = Object.entries(signers).map(([alg, signer]) => ({
+  ...signer.export({ format: "jwk" }),
   alg,
   kid: randomUUID(),
 }));
@@ -43,7 +49,7 @@ const paths = {
     const { kid } = keys.find((it) => it.alg === alg) ?? {};
     const exp = Math.floor(Date.now() / 1000) + 300;
     const text = `${encode({ alg, kid })}.${encode({ iss: issuer, sub: "job", exp, ...JSON.parse(claims) })}`;
-    const signer = { key: pairs[alg]?.privateKey, dsaEncoding: "ieee-p1363" };
+    const signer = { key: signers[alg], dsaEncoding: "ieee-p1363" };
     return `${text}.${signer.key ? sign("sha256", Buffer.from(text), signer).toString("base64url") : ""}`;
   },
   async "/confirm"({ code, accountId }) {
