@@ -126,7 +126,10 @@ impl Connection {
 
     /// Closes the connection at once. Data in transit is lost.
     pub fn close(&self, why: Close, reason: &str) {
-        self.inner.close(why.code(), reason.as_bytes());
+        // Otherwise its streams would lose the peer's reason.
+        if !self.is_closed() {
+            self.inner.close(why.code(), reason.as_bytes());
+        }
     }
 
     /// Waits until the peer closes, but only as long as the last data can take to arrive.
