@@ -274,6 +274,10 @@ pub enum Write {
         node: NodeId,
         failure: Option<String>,
     },
+    /// Makes the standby of a volume its home, without the writes that it lacks.
+    PromoteVolume {
+        name: String,
+    },
 }
 
 /// Direction of an update.

@@ -117,6 +117,8 @@ pub enum Feature {
     /// Floating addresses, DNS-01, the PROXY protocol, and the labels for logins, rate limits, TLS to tasks
     /// and error pages.
     FrontDoor,
+    /// Standbys of volumes, and failover.
+    Standbys,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -149,7 +151,8 @@ impl Feature {
             | Self::Spellings
             | Self::Access
             | Self::Delivery
-            | Self::FrontDoor => 12,
+            | Self::FrontDoor
+            | Self::Standbys => 12,
             Self::Test => 1_000,
         }
     }

@@ -36,6 +36,8 @@ pub enum Object {
     Image,
     /// A floating address.
     Address,
+    /// The standby of a volume.
+    Standby,
 }
 
 impl Object {
@@ -57,6 +59,7 @@ impl Object {
             Self::Source => "source",
             Self::Image => "image",
             Self::Address => "address",
+            Self::Standby => "standby",
         }
     }
 
@@ -134,6 +137,10 @@ kinds! {
     SourceFailed "source failed" "the source of {} is not deployed",
     FollowFailed "follow failed" "{} cannot follow its image",
     NewImage "new image" "there is a new image for {}",
+    FailedOver "failed over" "volume {} has failed over",
+    NoStandby "no standby" "volume {} has no standby",
+    StandbyBehind "standby behind" "the standby of {} is behind",
+    Unprotected "unprotected" "volume {} would not fail over",
     BackupOverdue "backup overdue" "the backup of {} is overdue",
     BackupFailed "backup failed" "the backup of {} has failed",
     CheckFailed "check failed" "the swarm's backup cannot be read back",
@@ -155,6 +162,7 @@ impl Kind {
                 | Self::SourceFailed
                 | Self::FollowFailed
                 | Self::NewImage
+                | Self::FailedOver
                 | Self::DiskFull
                 | Self::NodeWarning
         )

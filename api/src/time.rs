@@ -32,4 +32,10 @@ impl Time {
     pub const fn since(self, earlier: Self) -> Nanos {
         self.0.saturating_sub(earlier.0)
     }
+
+    /// Shows a time of a wall clock in UTC, to the second.
+    pub fn utc(self) -> String {
+        let time = jiff::Timestamp::from_nanosecond((self.0 - self.0 % SECOND).into());
+        time.unwrap_or_default().to_string()
+    }
 }

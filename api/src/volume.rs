@@ -7,8 +7,10 @@ mod backup;
 mod claim;
 mod copies;
 pub mod data;
+pub mod lease;
 mod moving;
 pub mod settings;
+mod standby;
 pub mod transfer;
 
 pub use backup::{
@@ -20,6 +22,7 @@ pub use claim::{
 };
 pub use copies::{AtHome, Kinship, MAX_STRAYS, OnDisk, StrayCopy, Survey, is_stray};
 pub use moving::{Failure, MAX_MOVES, MAX_REASON, Move, MovePhase, MoveProgress, cut};
+pub use standby::{MAX_STANDBYS, Promotion, Replication, Standby, StandbyProgress};
 
 use crate::registry::RegistryAuth;
 use crate::{TaskId, Time};

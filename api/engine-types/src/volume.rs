@@ -34,6 +34,19 @@ whole! {
         backup: VolumeBackup = "Backup",
         is_stray: bool = "Stray",
         is_lost: bool = "Lost",
+        standby: Option<VolumeStandby> = "Standby",
+    }
+    /// Standby of a claimed volume; without a node if it lacks one. `State` is `none`, `copying`, `current`,
+    /// `behind` or `promoting`. `Age` is that of its snapshot, if it has one and answers. `Failover` is the
+    /// window. Both are nanoseconds. `Reason` says why it is missing, behind or not protected.
+    VolumeStandby {
+        node_id: String = "NodeID",
+        node: String = "Node",
+        state: String = "State",
+        age: Option<u64> = "Age",
+        window: Option<u64> = "Failover",
+        is_protected: bool = "Protected",
+        reason: String = "Reason",
     }
     /// Backups of a claimed volume. The bytes are those of a backup in progress. `Plan` is `scheduled`,
     /// `manual`, `off`, or empty without a repository.

@@ -163,6 +163,15 @@ labels! {
         BACKUP_BEFORE = "wsw.volume.backup.before": Text("a command for /bin/sh");
         /// Longest pause of the tasks during a backup.
         BACKUP_PAUSE = "wsw.volume.backup.pause": Text("a duration such as 500ms, or 0 for none"), default: "2s";
+        /// Interval of the snapshots that another node gets. All volumes of a task are in them.
+        STANDBY = "wsw.volume.standby": Text("a duration of at least 1s, or off"), default: "off";
+        /// Label of nodes in which the standby differs from the home.
+        STANDBY_APART = "wsw.volume.standby.apart": Text("a name such as node.labels.rack");
+        /// Longest pause of the tasks for a snapshot.
+        STANDBY_PAUSE = "wsw.volume.standby.pause": Text("a duration above 0, such as 500ms"), default: "2s";
+        /// The standby takes over by itself, and the writes of this much time may be lost. `0s` is for the
+        /// SQLite databases of WebAssembly tasks.
+        FAILOVER = "wsw.volume.failover": Text("a duration such as 60s, or off"), default: "off";
     }
     Host {
         /// Gives the container all capabilities and devices, and so control of its node.

@@ -80,6 +80,8 @@ pub enum GuestCall {
     /// Calls the task's store of the swarm. The descriptor is a memfd with a
     /// [`crate::keyvalue::Operation`], which may be larger than a message.
     KeyValue,
+    /// Waits until the standby of the task's SQLite databases has all their commits.
+    Replicate,
 }
 
 /// Message of the daemon about requests of guests (MessagePack, named fields). It comes without a
@@ -108,6 +110,8 @@ pub enum GuestResult {
     Busy,
     /// The memfd of the request has its result now: a [`crate::keyvalue::Reply`] or an error.
     Replied,
+    /// The standby has the commits, or need not have them.
+    Replicated,
 }
 
 /// Maximum number of addresses of a name; each takes up to 9 of the [`MAX_HANDOVER`] bytes.

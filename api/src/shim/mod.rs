@@ -68,6 +68,8 @@ pub const ALL_TASKS: &str = "";
 /// File in the bundle that the shim writes before `Wait` answers: an [`ExitReport`] as JSON. The
 /// daemon creates it empty, since the shim cannot create files in the bundle's directory.
 pub const EXIT_REPORT: &str = "exit.json";
+/// File in the bundle of a task with volumes, in which the daemon says until when the task may run.
+pub const LEASE: &str = "lease";
 /// FIFO in the bundle of a command whose input is open. The shim holds a writing end, too, until
 /// `CloseIO`.
 pub const STDIN: &str = "stdin";

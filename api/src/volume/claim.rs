@@ -8,7 +8,9 @@
 //! Owns: the shapes, and the effect of a node's report.
 //! Invariant: no task starts on a reserved volume, so it has no data and can get another home.
 
+use super::lease::Request;
 use super::{BackupProgress, Backups, Failure, Move, MovePhase, MoveProgress, Repository};
+use super::{Replication, StandbyProgress};
 use crate::id::{JobId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 
@@ -77,6 +79,8 @@ pub struct VolumeClaim {
     pub moved_from: Option<NodeId>,
     #[serde(default, skip_serializing_if = "Backups::is_empty")]
     pub backups: Box<Backups>,
+    #[serde(default, skip_serializing_if = "Replication::is_empty")]
+    pub replication: Box<Replication>,
 }
 
 impl VolumeClaim {
@@ -92,13 +96,16 @@ impl VolumeClaim {
             failed_move: None,
             moved_from: None,
             backups: Box::default(),
+            replication: Box::default(),
         }
     }
 
     /// Nodes that have to know the claim.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
         let target = self.moving.as_ref().map(|moving| moving.to);
-        [self.node].into_iter().chain(target).chain(self.moved_from)
+        let dismissed = self.replication.dismissed.map(|(_, node)| node);
+        let others = [target, self.moved_from, self.replication.node(), dismissed];
+        [self.node].into_iter().chain(others.into_iter().flatten())
     }
 
     /// True while a move keeps tasks from using the volume.
@@ -127,6 +134,11 @@ impl VolumeClaim {
         let reporter = match report.found {
             CopyState::SetAside => self.moved_from,
             CopyState::Moving(..) => Some(self.mover()),
+            CopyState::Dismissed(_) => self.replication.dismissed.map(|(_, node)| node),
+            CopyState::Lease(_, Request::Expire(_) | Request::Decline) => self.replication.node(),
+            CopyState::Lease(_, Request::Release(_)) if node != self.node => {
+                self.replication.node()
+            }
             _ => Some(self.node),
         };
         reporter == Some(node) && report.copy == self.copy
@@ -148,6 +160,9 @@ impl VolumeClaim {
         match found {
             CopyState::Removed => return None,
             CopyState::SetAside => claim.moved_from = None,
+            CopyState::Dismissed(id) => {
+                (claim.replication.dismissed).take_if(|(own, _)| own == id);
+            }
             _ if self.state == ClaimState::PerNode => {}
             CopyState::PerNode => (claim.state, claim.bytes) = (ClaimState::PerNode, None),
             CopyState::Present { bytes } => {
@@ -164,6 +179,8 @@ impl VolumeClaim {
                 }
             }
             CopyState::Backup(id, progress) => claim.backups.apply(*id, progress),
+            CopyState::Standby(id, progress) => claim.replication.report(*id, progress),
+            CopyState::Lease(round, request) => claim.replication.ask(*round, *request),
         }
         Some(claim)
     }
@@ -195,6 +212,12 @@ pub enum CopyState {
     SetAside,
     /// The current copy, which is being backed up.
     Backup(JobId, BackupProgress),
+    /// The current copy, which is sent to this standby.
+    Standby(JobId, StandbyProgress),
+    /// From the home or the standby: a request in this round.
+    Lease(u64, Request),
+    /// From an earlier standby: it has deleted its copy.
+    Dismissed(JobId),
 }
 
 /// Report about one volume. The node repeats it until the claim has changed.

@@ -1,7 +1,8 @@
 //! The copies on a node's disk, compared with the claims. Either may be the older one.
 //!
 //! A copy has the *stamp* of its last claim: a [`CopyId`]. It is a *stray* one unless the claim names
-//! that stamp and that node. A copy that a move or restore has replaced is *set aside*.
+//! that stamp and that node. A copy that a move or restore has replaced is *set aside*. So is that of
+//! a standby which the swarm has forgotten, with the epoch 0.
 //!
 //! Owns: what a home does with its copy, which copies a node reports, and which ones may be replaced or
 //! deleted without a command that names them.
@@ -115,9 +116,12 @@ impl StrayCopy {
     }
 
     /// True if it is set aside, and a later copy is confirmed. While the home of that one is up, this one
-    /// is deleted after a day, or when its space is needed.
+    /// is deleted after a day, or when its space is needed. One from before a promotion never is: it may
+    /// have the lost writes.
     pub fn is_superseded_by(&self, claim: &VolumeClaim) -> bool {
+        let promoted = claim.replication.promotion.as_ref();
         self.aside.is_some()
+            && !promoted.is_some_and(|last| (1..=last.epoch).contains(&self.stamp.epoch))
             && claim.state == ClaimState::Confirmed
             && claim.copy.follows(self.stamp)
     }
@@ -177,6 +181,7 @@ mod tests {
             phase: MovePhase::Copying,
             progress: MoveProgress::Copied,
             restore: None,
+            standby: None,
         });
         for (own, expected) in [((1, 1), true), ((1, 4), false), ((2, 1), false)] {
             let stamp = stamp(own.0, own.1);

@@ -30,6 +30,9 @@ pub struct Move {
     /// Repository and snapshot of a restore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<(Repository, String)>,
+    /// Set if the target is this standby, and needs only a last pass.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub standby: Option<JobId>,
 }
 
 /// See the module's documentation.

@@ -7,7 +7,8 @@ use crate::automation::Schedule;
 use crate::error::{Error, Result};
 use crate::labels::{
     self, BACKUP, BACKUP_BEFORE, BACKUP_CHECK, BACKUP_KEEP, BACKUP_PAUSE, BACKUP_SECRET, BACKUP_TO,
-    BACKUP_ZONE, Labels, MOVE, SCOPE, VOLUME_PREFIX,
+    BACKUP_ZONE, FAILOVER, Labels, MOVE, SCOPE, STANDBY, STANDBY_APART, STANDBY_PAUSE,
+    VOLUME_PREFIX,
 };
 use crate::time::{Nanos, SECOND};
 use crate::values::duration;
@@ -16,6 +17,11 @@ use crate::values::duration;
 pub const OFF: &str = "off";
 
 const DEFAULT_PAUSE: Nanos = 2 * SECOND;
+/// Shortest interval of a standby's snapshots.
+const MIN_INTERVAL: Nanos = SECOND;
+/// Least time by which the window of a failover exceeds that interval: for a pass, and for
+/// [`super::lease::LEASE_MARGIN`].
+const MIN_SLACK: Nanos = 10 * SECOND;
 /// Length of a value that is copied into a claim.
 const MAX_VALUE: usize = 4_096;
 
@@ -52,6 +58,16 @@ pub fn check(labels: &Labels) -> Result<()> {
             BACKUP_TO => check_destination(value).map_err(refused)?,
             BACKUP_KEEP if keep(value).is_none() => return Err(labels::invalid(name, value)),
             BACKUP_PAUSE if duration(value).is_none() => return Err(labels::invalid(name, value)),
+            STANDBY if value != OFF && interval(value).is_none() => {
+                return Err(labels::invalid(name, value));
+            }
+            STANDBY_PAUSE if pause(value).is_none() => return Err(labels::invalid(name, value)),
+            STANDBY_APART if node_label(value).is_none() => {
+                return Err(labels::invalid(name, value));
+            }
+            FAILOVER if value != OFF && duration(value).is_none() => {
+                return Err(labels::invalid(name, value));
+            }
             _ if labels::find(name).is_some() => labels::check_value(name, value)?,
             _ => {
                 return Err(refused(&format!(
@@ -160,6 +176,77 @@ impl<'a> BackupSettings<'a> {
     }
 }
 
+/// Settings for the standby of one volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StandbySettings<'a> {
+    pub interval: Nanos,
+    pub pause: Nanos,
+    /// Time whose writes a failover may lose; none if only a person promotes.
+    pub window: Option<Nanos>,
+    /// Label of nodes in which home and standby differ.
+    pub apart: Option<&'a str>,
+}
+
+impl<'a> StandbySettings<'a> {
+    /// Reads the labels; `places` as in [`is_per_node`]. None without a standby.
+    pub fn read(places: &[&'a Labels]) -> Option<Self> {
+        let get = |name| first(name, places.iter().copied());
+        Some(Self {
+            interval: get(STANDBY).and_then(interval)?,
+            pause: get(STANDBY_PAUSE).and_then(pause).unwrap_or(DEFAULT_PAUSE),
+            window: get(FAILOVER).and_then(duration),
+            apart: get(STANDBY_APART).and_then(node_label),
+        })
+    }
+
+    /// Refuses labels that contradict each other.
+    pub fn check(places: &[&'a Labels]) -> Result<()> {
+        let get = |name| first(name, places.iter().copied());
+        let Some(own) = Self::read(places) else {
+            let mut others = [FAILOVER, STANDBY_APART, STANDBY_PAUSE].into_iter();
+            let unused =
+                others.find(|name| get(STANDBY).is_none() && get(name).is_some_and(|it| it != OFF));
+            let refused = |name| Err(labels::refused(name, format!("also set {STANDBY}")));
+            return unused.map_or(Ok(()), refused);
+        };
+        let least = own.interval.saturating_add(MIN_SLACK);
+        match own.window {
+            Some(window) if (1..least).contains(&window) => Err(labels::refused(
+                FAILOVER,
+                format!(
+                    "use at least {}s, which is {}s more than {STANDBY}",
+                    least.div_ceil(SECOND),
+                    MIN_SLACK / SECOND
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns settings that satisfy both, for volumes that share their snapshots.
+    #[must_use]
+    pub fn and(self, other: Self) -> Self {
+        Self {
+            interval: self.interval.min(other.interval),
+            pause: self.pause.max(other.pause),
+            window: self.window.into_iter().chain(other.window).min(),
+            apart: self.apart.or(other.apart),
+        }
+    }
+}
+
+fn interval(value: &str) -> Option<Nanos> {
+    duration(value).filter(|interval| *interval >= MIN_INTERVAL)
+}
+
+fn pause(value: &str) -> Option<Nanos> {
+    duration(value).filter(|pause| *pause > 0)
+}
+
+fn node_label(value: &str) -> Option<&str> {
+    (value.strip_prefix("node.labels.")).filter(|name| !name.is_empty() && !name.contains('='))
+}
+
 /// Reads the schedule of [`BACKUP_CHECK`] from the labels of a swarm.
 pub fn check_schedule(labels: &Labels) -> Result<Option<Schedule>> {
     let zone = labels.get(BACKUP_ZONE).map(String::as_str);
@@ -231,6 +318,10 @@ mod tests {
             (BACKUP_KEEP, "0d", "7d"),
             (BACKUP_KEEP, "7 days", "7d"),
             (BACKUP_PAUSE, "soon", "soon"),
+            (STANDBY, "100ms", "at least 1s"),
+            (STANDBY_PAUSE, "0", "above 0"),
+            (STANDBY_APART, "rack", "node.labels.rack"),
+            (FAILOVER, "true", "60s"),
         ] {
             let error = check(&one(name, value)).unwrap_err().message;
             assert!(error.contains(name) && error.contains(wanted), "{error}");
