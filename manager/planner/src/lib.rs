@@ -52,6 +52,7 @@ pub mod release;
 pub mod restore;
 mod revision;
 pub mod sources;
+pub mod standbys;
 pub mod store;
 pub mod strays;
 mod subnets;

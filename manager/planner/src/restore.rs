@@ -61,6 +61,12 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
     // Those whose problems are still there open again. The others are not worth a message.
     let alerts: Vec<_> = store.alerts().keys().map(|it| (it.clone(), None)).collect();
     changes.extend((!alerts.is_empty()).then_some(Change::SetAlerts(alerts)));
+    // A home may have given up its protection since the backup. In round 0 it has to ask the leader again.
+    for claim in store.replicated_volumes() {
+        let mut claim = VolumeClaim::clone(claim);
+        claim.replication.protection = Default::default();
+        changes.push(Change::PutVolumeClaim(Arc::new(claim)));
+    }
     // A job may have moved an address elsewhere since the backup.
     let holders = Vec::from_iter(store.holders().keys().map(|address| (*address, None)));
     changes.extend((!holders.is_empty()).then_some(Change::SetHolders(holders)));
@@ -117,6 +123,7 @@ impl Recovery {
                 || (claim.node == manager && self.volumes.contains(&claim.name));
             let mut new = VolumeClaim::clone(claim);
             new.backups.running = None;
+            new.replication.protection = Default::default();
             // The time without a swarm has missed no backup.
             new.backups.since = new.backups.since.and(Some(self.now));
             if claim.has_data() && !is_there {

@@ -4,7 +4,7 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::{Store, kept, strays};
+use crate::{Store, kept, standbys, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
@@ -170,16 +170,24 @@ impl<'a> Mounted<'a> {
         self,
         slot: u32,
     ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, BackupSettings<'a>)> {
-        let (spec, swarm) = (&self.service.spec, self.view.backup_settings());
+        let swarm = self.view.backup_settings();
+        (self.labelled(slot))
+            .map(move |(claim, places)| (claim, BackupSettings::read(&places).within(&swarm)))
+    }
+
+    /// Claims of a slot, each with the labels of its mount and of the service.
+    pub(crate) fn labelled(
+        self,
+        slot: u32,
+    ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, Vec<&'a labels::Labels>)> {
+        let spec = &self.service.spec;
         self.sources().filter_map(move |source| {
             let claim = self.view.volume_claim(&self.name(source, slot)?)?;
             let mut mounts = spec.task.container.mounts.iter();
             let own = mounts.find(|mount| mount.source == source.name);
             let places = own.and_then(Mount::labels).into_iter();
             let places: Vec<_> = places.chain([&spec.annotations.labels]).collect();
-            claim
-                .binds()
-                .then(|| (claim, BackupSettings::read(&places).within(&swarm)))
+            claim.binds().then_some((claim, places))
         })
     }
 
@@ -293,6 +301,11 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
             node_name(view, &moving.to)
         ));
     }
+    let promoting = claim.replication.protection.is_promoting();
+    if let Some(standby) = claim.replication.node().filter(|_| promoting) {
+        let standby = node_name(view, &standby);
+        return Some(format!("volume {name} is failing over to {standby}"));
+    }
     let stray = strays::best(view, claim);
     if let Some(newer @ (_, Kinship::Newer)) = stray {
         let offer = strays::offer(view, name, newer);
@@ -301,14 +314,21 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     if let Some(why) = awaited(view, name) {
         return Some(why);
     }
-    let node = view.node(&claim.node);
+    let (node, has_standby) = (
+        view.node(&claim.node),
+        standbys::with_copy(view, claim).is_some(),
+    );
     let why = match node.map(|node| (node.status.state, node.spec.availability)) {
         None if stray.is_some() => "was removed",
+        None if has_standby => "was removed; use its standby with `wsw volume promote`",
         None => "was removed; choose another node with `wsw volume claim`",
         Some((NodeState::Down, _)) => "is down",
         Some((_, Availability::Drain)) => "is drained",
         Some((_, Availability::Pause)) => "is paused",
         Some((NodeState::Unknown | NodeState::Disconnected, _)) => "is not connected",
+        Some(_) if claim.state == ClaimState::Lost && has_standby => {
+            "has lost it; use its standby with `wsw volume promote`"
+        }
         Some(_) if claim.state == ClaimState::Lost && stray.is_some() => "does not have it",
         Some(_) if claim.state == ClaimState::Lost && claim.backups.last.is_some() => {
             "has lost it; get its last backup with `wsw volume restore`"
@@ -329,14 +349,14 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     })
 }
 
-/// Images of the services that have a task to run on a volume.
-pub(crate) fn images(view: &Store, volume: &str) -> Vec<WantedImage> {
+/// Images of the services that have a task to run on a volume; with `all`, also of those that have none now.
+pub(crate) fn images(view: &Store, volume: &str, all: bool) -> Vec<WantedImage> {
     let wanted = view.services().filter_map(|service| {
         let mounted = Mounted::of_service(view, service)?;
         let mut tasks = view.tasks_of_service(&service.id);
         let auth = view.registry_auth(&service.id);
-        tasks
-            .any(|task| task.is_runnable() && mounted.names(task.slot).any(|name| name == volume))
+        let names = |slot| mounted.names(slot).any(|name| name == volume);
+        ((all && names(1)) || tasks.any(|task| (all || task.is_runnable()) && names(task.slot)))
             .then(|| WantedImage {
                 name: mounted.template.spec.container.image.clone(),
                 auth: auth.and_then(|row| row.current.clone()),

@@ -121,6 +121,10 @@ impl Asks<'_> {
             | Id::BACKUP_KEEP
             | Id::BACKUP_BEFORE
             | Id::BACKUP_PAUSE
+            | Id::STANDBY
+            | Id::STANDBY_APART
+            | Id::STANDBY_PAUSE
+            | Id::FAILOVER
             | Id::SHM_SIZE
             | Id::CPUSET
             | Id::CPU_SHARES

@@ -85,6 +85,7 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         Write::ClaimVolume { name, .. } if check.is_unclaimed_share(name) => Ok(()),
         Write::ClaimVolume { name, .. }
         | Write::MoveVolume { name, .. }
+        | Write::PromoteVolume { name }
         | Write::ReleaseVolume { name }
         | Write::CancelVolume { name } => check.recorded(Kind::Volume, name).map(drop),
         Write::BackUpVolume { name, repository }

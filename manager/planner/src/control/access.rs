@@ -36,7 +36,7 @@ pub(super) fn check_write(view: &Store, id: &UserId, write: &Write) -> Result<()
         .user(id)
         .ok_or_else(|| Error::unauthenticated("this user was removed"))?;
     access::authorize(view, user, write)?;
-    if let Write::MoveVolume { name, .. } = write {
+    if let Write::MoveVolume { name, .. } | Write::PromoteVolume { name } = write {
         let claim = view.volume_claim(name).into_iter();
         let mut all = claim.flat_map(|claim| moves::companions(view, claim));
         if !all.all(|name| user.has_stack(view.owner(&Name::new(Kind::Volume, name)))) {

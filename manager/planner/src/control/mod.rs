@@ -26,7 +26,7 @@ pub(crate) mod service_volumes;
 mod sources;
 mod swarm_backups;
 mod validate;
-mod volume;
+pub(crate) mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -127,6 +127,7 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
             repository,
             snapshot,
         } => volume::restore(view, name, *node, (repository, snapshot), mint),
+        Write::PromoteVolume { name } => volume::promote(view, name),
         Write::CancelVolume { name } => volume::cancel(view, name, now),
         Write::WriteValues { node, batch } => keyvalue::write(view, *node, batch),
         Write::SetValue { key, value } => keyvalue::set(view, key, value.as_ref()),

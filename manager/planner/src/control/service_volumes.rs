@@ -6,14 +6,16 @@
 
 use crate::constraint::Constraint;
 use crate::volumes::{self, node_name};
-use crate::{Store, backups, kept};
+use crate::{Store, backups, kept, standbys};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
-use wsw_api::labels::{self, BACKUP, BACKUP_SECRET, BACKUP_TO, SCOPE};
+use wsw_api::labels::{
+    self, BACKUP, BACKUP_SECRET, BACKUP_TO, FAILOVER, SCOPE, STANDBY, STANDBY_APART, STANDBY_PAUSE,
+};
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::spec::{ClusterSpec, Mount, MountKind, ServiceMode, ServiceSpec, UpdateOrder};
 use wsw_api::volume::data::Data;
-use wsw_api::volume::settings::{self, BackupSettings};
+use wsw_api::volume::settings::{self, BackupSettings, StandbySettings};
 
 /// Checks the settings of a service's volumes, and returns warnings.
 pub(crate) fn check_service(
@@ -38,6 +40,9 @@ pub(crate) fn check_service(
     let accepted: Vec<String> = earlier.flat_map(|it| check_backups(view, it).0).collect();
     if let Some(fault) = faults.iter().find(|fault| !accepted.contains(fault)) {
         return Err(Error::invalid(fault.clone()));
+    }
+    if old.is_none_or(|old| check_standbys(view, old).is_ok()) {
+        check_standbys(view, spec)?;
     }
     warnings.extend(faults.into_iter().chain(unknown));
     if view.claims_volumes() {
@@ -172,6 +177,40 @@ fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>)
     (faults.collect(), warnings.collect())
 }
 
+/// Refuses a standby that the service would not get, and a failover that would not be safe.
+fn check_standbys(view: &Store, spec: &ServiceSpec) -> Result<()> {
+    let mut wanted = Vec::new();
+    for volume in Volume::all(spec) {
+        StandbySettings::check(&volume.places())?;
+        let Some(settings) = StandbySettings::read(&volume.places()) else {
+            continue;
+        };
+        view.require(Feature::Standbys)?;
+        let own = volume.mount.and_then(Mount::labels);
+        if volume.has_home(view) {
+            wanted.push(settings);
+        } else if own.is_some_and(|own| own.contains_key(STANDBY)) {
+            let why = format!("volume {:?} has no home in the swarm", volume.name);
+            return Err(labels::refused(STANDBY, why));
+        }
+    }
+    let own = [&spec.annotations.labels];
+    match wanted.into_iter().reduce(StandbySettings::and) {
+        Some(StandbySettings {
+            window: Some(window),
+            ..
+        }) => {
+            standbys::check_fence(view, spec, window).map_err(|why| labels::refused(FAILOVER, why))
+        }
+        Some(_) => Ok(()),
+        None if StandbySettings::read(&own).is_some() => Err(labels::refused(
+            STANDBY,
+            "the service has no volume with a home in the swarm; bind mounts get no standby",
+        )),
+        None => StandbySettings::check(&own),
+    }
+}
+
 /// Warns of the ways in which claims make a service differ from what its spec suggests.
 fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
     let ServiceMode::Replicated { replicas } = spec.mode else {
@@ -284,10 +323,30 @@ pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
     Ok(())
 }
 
-/// Refuses to end all claims while volumes are backed up by a schedule.
+/// Refuses the labels of standbys, and to end all claims while volumes have a standby, or are backed up by a schedule.
 pub(crate) fn check_cluster(view: &Store, spec: &ClusterSpec) -> Result<()> {
+    let known = view.cluster().map(|it| &it.spec.annotations.labels);
+    let is_new = |name: &&str| {
+        let value = spec.annotations.labels.get(*name);
+        value.is_some() && value != known.and_then(|known| known.get(*name))
+    };
+    if let Some(name) = [STANDBY, STANDBY_APART, STANDBY_PAUSE, FAILOVER]
+        .into_iter()
+        .find(is_new)
+    {
+        return Err(labels::refused(
+            name,
+            "it has no effect on a swarm; give it to a volume or a service",
+        ));
+    }
     if !settings::is_per_node([&spec.annotations.labels]) {
         return Ok(());
+    }
+    if let Some(claim) = view.replicated_volumes().next() {
+        return Err(Error::conflict(format!(
+            "the scope node would end the standby of volume {}; remove the label {STANDBY} first",
+            claim.name
+        )));
     }
     let mut all = backups::configured(view).into_iter();
     match all.find(|(_, it)| it.settings.schedule.is_some()) {

@@ -1,14 +1,14 @@
 //! Writes that concern claims of volumes.
 //!
-//! Owns: `volume claim`, `move`, `backup` and `restore`, the removal of a claim, and the check before
+//! Owns: `volume claim`, `move`, `promote`, `backup` and `restore`, the removal of a claim, and the check before
 //! the removal of a node.
 
 use super::Decision;
 use crate::Mint;
 use crate::Store;
-use crate::plan::{backups, moves};
+use crate::plan::{backups, moves, promotions};
 use crate::refusal::{Code, invalid, refuse};
-use crate::volumes;
+use crate::{standbys, volumes};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
@@ -71,11 +71,19 @@ pub(super) fn claim(
 ) -> Result<Decision> {
     let state = ClaimState::Unconfirmed;
     let old = find_or_make(view, name, node, state, mint)?;
+    if standbys::with_copy(view, &old) == Some(node) {
+        return Err(Error::conflict(format!(
+            "{} is the standby of volume {name}; use its copy with `wsw volume promote {name}`",
+            volumes::node_name(view, &node)
+        )));
+    }
     let mut claim = VolumeClaim::new(old.name, old.copy.volume, node, state);
     let known = view.volume_claim(name).map(|known| known.copy);
     claim.copy = crate::strays::chosen(view, name, node, known).unwrap_or(claim.copy);
     claim.backups = old.backups;
     claim.backups.abort("the volume has another home");
+    claim.replication = old.replication;
+    claim.replication.restart(None);
     let change = Change::PutVolumeClaim(Arc::new(claim));
     Ok(done(vec![Guard::NodeExists(node)], change))
 }
@@ -100,6 +108,14 @@ pub(super) fn move_to(
         "move",
         name,
         moves::request(view, find(view, name)?, to, mint),
+    )
+}
+
+pub(crate) fn promote(view: &Store, name: &str) -> Result<Decision> {
+    begun(
+        "promote",
+        name,
+        promotions::request(view, find(view, name)?),
     )
 }
 
@@ -142,9 +158,9 @@ pub(super) fn cancel(view: &Store, name: &str, now: Time) -> Result<Decision> {
 
 /// Refuses to change a volume that may move together with others.
 fn check_not_moving(claim: &VolumeClaim) -> Result<()> {
-    match claim.moving {
-        Some(_) => Err(Error::conflict(format!("volume {} is moving", claim.name))),
-        None => Ok(()),
+    match claim.moving.is_some() || claim.replication.protection.is_promoting() {
+        true => Err(Error::conflict(format!("volume {} is moving", claim.name))),
+        false => Ok(()),
     }
 }
 
@@ -166,7 +182,12 @@ pub(super) fn release(view: &Store, name: &str) -> Result<Decision> {
 /// Refuses the removal of a node that is the home of data, or has a copy that may be the only one.
 pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
     let homed = view.volume_claims_on(node);
-    let homed = homed.filter(|claim| claim.node == *node && claim.has_data());
+    let homed = homed.filter(|claim| match claim.node == *node {
+        true => claim.has_data(),
+        false => {
+            standbys::is_homeless(view, claim) && standbys::with_copy(view, claim) == Some(*node)
+        }
+    });
     let strays = view.strays_on(node).iter().filter(|stray| {
         let claim = view.volume_claim(&stray.name).map(|it| &**it);
         stray.aside.is_none() && stray.kinship(claim) != Kinship::Older

@@ -236,9 +236,15 @@ impl AssignmentSet {
                 .filter(|claim| claim.nodes().any(|own| own == node))
             {
                 Some(claim) => {
-                    let images = (claim.moving.as_ref())
-                        .filter(|moving| moving.to == node && moving.phase == MovePhase::Copying)
-                        .map(|_| (name.clone(), crate::volumes::images(view, &name)));
+                    let is_standby = claim.replication.node() == Some(node);
+                    let is_target = (claim.moving.as_ref())
+                        .is_some_and(|it| it.to == node && it.phase == MovePhase::Copying);
+                    let images = (is_standby || is_target).then(|| {
+                        (
+                            name.clone(),
+                            crate::volumes::images(view, &name, is_standby),
+                        )
+                    });
                     let secret = (claim.repository_of(node))
                         .and_then(|open| view.payload_by_name(PayloadKind::Secret, &open.secret))
                         .map(|secret| (name, secret.spec.data.clone()));

@@ -54,7 +54,7 @@ use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
 use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
-use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress};
+use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress, cut};
 
 /// Reason sent to the older of two sessions of one node.
 pub const REPLACED: &str = "a newer session of this node began; if this machine did not restart, another one uses its identity";
@@ -357,10 +357,10 @@ impl Sessions {
                         .is_some_and(|claim| claim.accepts(node, row))
                 });
                 for row in &mut rows {
-                    if let CopyState::Moving(_, progress) = &mut row.found
-                        && let MoveProgress::Failed(reason) = progress
-                    {
-                        *progress = MoveProgress::failed(reason);
+                    match &mut row.found {
+                        CopyState::Moving(_, MoveProgress::Failed(reason)) => *reason = cut(reason),
+                        CopyState::Standby(_, progress) => *progress = progress.cut(),
+                        _ => {}
                     }
                 }
                 if !rows.is_empty() {

@@ -7,7 +7,7 @@
 //! copy before it plans.
 
 use super::work::Work;
-use super::{Dirty, Piece, backups, claims, cron, moves, networks, rollover};
+use super::{Dirty, Piece, backups, claims, cron, moves, networks, promotions, rollover, standbys};
 use crate::{Mint, Store, floating};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::entry::Change;
@@ -43,7 +43,7 @@ struct Loop {
 }
 
 #[rustfmt::skip]
-const LOOPS: [Loop; 8] = [
+const LOOPS: [Loop; 10] = [
     // First, because no mark of a service would bring it back after it had to wait.
     Loop { shares: Shares::All,   changes: holders,             wake: |_| None },
     // Another change of a job in the same plan would count as later than its run.
@@ -52,7 +52,9 @@ const LOOPS: [Loop; 8] = [
     Loop { shares: Shares::All,   changes: claims::pieces,      wake: |_| None },
     Loop { shares: Shares::All,   changes: moves::pieces,       wake: |_| None },
     Loop { shares: Shares::All,   changes: moves::drain_pieces, wake: moves::next_try },
-    // It writes whole claims, as the three before it do.
+    // These three write whole claims, as the three before them do.
+    Loop { shares: Shares::Later, changes: promotions::pieces,  wake: |_| None },
+    Loop { shares: Shares::Later, changes: standbys::pieces,    wake: standbys::next_check },
     Loop { shares: Shares::Later, changes: backups::pieces,     wake: backups::next_check },
     Loop { shares: Shares::All,   changes: rollover::pieces,    wake: |_| None },
 ];

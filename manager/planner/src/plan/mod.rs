@@ -21,6 +21,7 @@ mod emit;
 mod filter;
 mod generic;
 mod global;
+mod groups;
 mod history;
 mod job;
 mod loops;
@@ -29,6 +30,7 @@ mod networks;
 mod nodes;
 mod one_off;
 mod overlap;
+pub(crate) mod promotions;
 mod rebalance;
 mod removal;
 mod replicated;
@@ -38,6 +40,7 @@ mod schedule;
 mod slot;
 mod spread;
 mod stale;
+mod standbys;
 pub(crate) mod standing;
 pub(crate) mod swarm_backups;
 mod together;
@@ -84,6 +87,8 @@ mod request_tests;
 mod restart_tests;
 #[cfg(test)]
 mod stage_tests;
+#[cfg(test)]
+mod standby_tests;
 #[cfg(test)]
 mod stray_tests;
 #[cfg(test)]
@@ -298,6 +303,7 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     let mut services = dirty.services.clone();
     if !dirty.nodes.is_empty() {
         services.extend(rebalance::services(view));
+        services.extend(standbys::services(view));
     }
     let is_any = dirty.volumes || !dirty.nodes.is_empty();
     if is_any || !services.is_empty() {

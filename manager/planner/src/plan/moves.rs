@@ -1,29 +1,27 @@
 //! Moves of volumes: their beginning, their phases, and their end.
 //!
-//! Owns: which volumes move together, the choice of a node for a drain, and the reasons to give up.
+//! Owns: the choice of a node for a drain, and the reasons to give up.
 //! Invariants: all volumes of a move change their phase and their home in one entry. The home
 //! changes only after every task there has terminated and the target has confirmed each copy.
 
 use super::emit::Piece;
-use super::filter::Pipeline;
+use super::groups::{Group, Groups, check_version};
 use super::loops::Input;
-use super::nodes::{Row, Table, takes_tasks};
+use super::nodes::Table;
 use super::work::Work;
 use crate::volumes::{self, Mounted, node_name};
-use crate::{Mint, Store, joins, strays};
+use crate::{Mint, Store, strays};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::architecture::Architecture;
 use wsw_api::entry::Change;
-use wsw_api::feature::{Feature, announced};
-use wsw_api::id::{JobId, NodeId, ServiceId};
-use wsw_api::object::{Node, Service, Template};
+use wsw_api::feature::Feature;
+use wsw_api::id::{JobId, NodeId};
 use wsw_api::spec::Availability;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::{
     CANCELLED, ClaimState, Failure, MAX_MOVES, Move, MovePhase, MoveProgress, Repository,
-    VolumeClaim,
+    StandbyProgress, VolumeClaim,
 };
 
 /// Pause before a drain tries a move again.
@@ -35,62 +33,18 @@ pub(super) fn put(claim: &VolumeClaim, change: impl FnOnce(&mut VolumeClaim)) ->
     Change::PutVolumeClaim(Arc::new(claim))
 }
 
-fn fail(claim: &VolumeClaim, reason: &str, at: Time) -> Change {
+pub(super) fn fail(claim: &VolumeClaim, reason: &str, at: Time) -> Change {
     let reason = reason.to_owned();
     put(claim, |claim| {
         (claim.moving, claim.failed_move) = (None, Some(Failure { reason, at }))
     })
 }
 
-/// Volumes that share tasks, and the templates of these.
-struct Group<'a> {
-    view: &'a Store,
-    home: NodeId,
-    claims: BTreeMap<&'a str, &'a VolumeClaim>,
-    templates: BTreeMap<ServiceId, &'a Template>,
-}
-
-impl<'a> Group<'a> {
-    fn of(view: &'a Store, first: &'a VolumeClaim) -> Self {
-        let mut group = Self {
-            view,
-            home: first.node,
-            claims: [(first.name.as_str(), first)].into(),
-            templates: BTreeMap::new(),
-        };
-        // The slots of joined services count as one.
-        let mut slots: BTreeMap<_, (Vec<&Service>, Vec<&VolumeClaim>)> = BTreeMap::new();
-        for service in view.services() {
-            let Some(mounted) = Mounted::of_service(view, service) else {
-                continue;
-            };
-            let root = joins::root(view, service);
-            let is_single = joins::is_joined(view, root) && view.replicas(root) <= 1;
-            for slot in mounted.slots() {
-                let key = (root.id, if is_single { 1 } else { slot });
-                let (services, claims) = slots.entry(key).or_default();
-                services.extend([root, &**service]);
-                let here = mounted.claims(slot).filter(|it| it.node == first.node);
-                claims.extend(here.map(|claim| &**claim));
-            }
-        }
-        let mut slots: Vec<_> = slots.into_values().collect();
-        while let Some(at) = slots.iter().position(|(_, claims)| {
-            (claims.iter()).any(|claim| group.claims.contains_key(claim.name.as_str()))
-        }) {
-            let (services, claims) = slots.swap_remove(at);
-            let bound = services.iter().filter(|it| !it.spec.mode.is_global());
-            let templates = bound.filter_map(|it| view.template(&it.id, it.template));
-            (group.templates).extend(templates.map(|it| (it.service, &**it)));
-            (group.claims).extend(claims.into_iter().map(|claim| (claim.name.as_str(), claim)));
-        }
-        group
-    }
-
+impl Group<'_> {
     /// Checks what does not depend on the target. `others` is the number of volumes that are moving.
     fn check(&self, others: usize) -> Result<(), String> {
         for (name, claim) in &self.claims {
-            if claim.moving.is_some() {
+            if claim.moving.is_some() || claim.replication.protection.is_promoting() {
                 return Err(format!("volume {name} is moving already"));
             }
             if claim.state != ClaimState::Confirmed || strays::is_outdated(self.view, claim) {
@@ -121,36 +75,7 @@ impl<'a> Group<'a> {
         Ok(())
     }
 
-    /// Checks that the tasks can run on a node, and can read their files there.
-    fn check_target(&self, row: &Row<'_>, force: bool) -> Result<(), String> {
-        let (node, name) = (row.node, node_name(self.view, &row.node.id));
-        if !takes_tasks(node) {
-            return Err(format!("{name} is not available for new tasks"));
-        }
-        check_version(self.view, &node.id)?;
-        for template in self.templates.values() {
-            let mut placed = self.view.placed(&template.service);
-            let copies = placed.find(|(id, _)| *id == node.id);
-            let copies = copies.map_or(0, |(_, placed)| placed.active);
-            if let Some(filter) = Pipeline::new(template).check(self.view, row, copies) {
-                let (service, why) = (&template.annotations.name, filter.explain(1, ""));
-                return Err(format!("service {service} cannot run on {name}: {why}"));
-            }
-        }
-        let of = |node: &Node| {
-            Architecture::parse(&node.description.platform.architecture).is_same(
-                &Architecture::parse(&row.node.description.platform.architecture),
-            )
-        };
-        if !force && !self.view.node(&self.home).is_some_and(|home| of(home)) {
-            return Err(format!(
-                "{name} has another CPU architecture, on which many databases cannot read their files; use --force to move all the same"
-            ));
-        }
-        Ok(())
-    }
-
-    /// Suitable node with the fewest tasks and moves to it.
+    /// The standby, or else the suitable node with the fewest tasks and moves to it.
     fn choose(
         &self,
         table: &Table<'_>,
@@ -160,9 +85,26 @@ impl<'a> Group<'a> {
             .rows
             .iter()
             .filter(|row| self.check_target(row, false).is_ok());
-        let best = suitable.min_by_key(|row| row.active + incoming.get(&row.node.id).unwrap_or(&0));
+        let best = suitable.min_by_key(|row| {
+            let load = row.active + incoming.get(&row.node.id).unwrap_or(&0);
+            (self.standby_on(row.node.id).is_none(), load)
+        });
         best.map(|row| row.node.id)
             .ok_or_else(|| "no suitable node".to_owned())
+    }
+
+    /// Returns the standby of all the volumes, if it is this node and has a current copy.
+    fn standby_on(&self, node: NodeId) -> Option<JobId> {
+        let id = self.claims.values().next()?.replication.id()?;
+        let is_current = |claim: &&VolumeClaim| {
+            let own = &claim.replication;
+            (own.id(), own.node()) == (Some(id), Some(node))
+                && matches!(
+                    own.progress,
+                    StandbyProgress::Current | StandbyProgress::Unfenced(_)
+                )
+        };
+        self.claims.values().all(is_current).then_some(id)
     }
 
     fn begin(&self, to: NodeId, mint: &mut Mint<'_>) -> Vec<Change> {
@@ -172,6 +114,7 @@ impl<'a> Group<'a> {
             phase: MovePhase::Copying,
             progress: MoveProgress::Sending(0),
             restore: None,
+            standby: self.standby_on(to),
         };
         let begin = |claim: &mut VolumeClaim| {
             (claim.moving, claim.failed_move) = (Some(moving.clone()), None)
@@ -188,17 +131,6 @@ pub(super) fn home_trouble(view: &Store, node: &NodeId) -> Option<String> {
     is_away.then(|| format!("{} is down", node_name(view, node)))
 }
 
-/// Refuses a node that knows neither moves nor backups.
-fn check_version(view: &Store, id: &NodeId) -> Result<(), String> {
-    match view.node(id).map(|node| announced(&node.description)) {
-        Some(level) if level < Feature::VolumeClaims.level() => Err(format!(
-            "the version of wsw on {} is too old",
-            node_name(view, id)
-        )),
-        _ => Ok(()),
-    }
-}
-
 /// Begins a restore, which ends a backup in progress.
 pub(crate) fn restore(
     view: &Store,
@@ -207,9 +139,10 @@ pub(crate) fn restore(
     source: (Repository, String),
     mint: &mut Mint<'_>,
 ) -> Result<Change, String> {
-    home_trouble(view, &to).map_or_else(|| check_version(view, &to), Err)?;
+    home_trouble(view, &to).map_or_else(|| check_version(view, &to, Feature::VolumeClaims), Err)?;
     crate::backups::secret(view, &source.0)?;
-    if claim.moving.is_some() || !claim.binds() || claim.state == ClaimState::Reserved {
+    let is_busy = claim.moving.is_some() || claim.replication.protection.is_promoting();
+    if is_busy || !claim.binds() || claim.state == ClaimState::Reserved {
         return Err("it is not ready; see `wsw volume ls --cluster`".into());
     }
     if view.moving_volumes().count() >= MAX_MOVES {
@@ -222,6 +155,7 @@ pub(crate) fn restore(
             phase: MovePhase::Copying,
             progress: MoveProgress::Sending(0),
             restore: Some(source),
+            standby: None,
         });
         claim.failed_move = None;
         claim.backups.abort("the volume is restored");
@@ -233,7 +167,7 @@ pub(crate) fn companions<'a>(
     view: &'a Store,
     claim: &'a VolumeClaim,
 ) -> impl Iterator<Item = &'a str> {
-    Group::of(view, claim).claims.into_keys()
+    Groups::new(view).of(claim).claims.into_keys()
 }
 
 /// Begins the move that a user asks for. An error is the reason against it.
@@ -246,15 +180,18 @@ pub(crate) fn request(
     if to == claim.node && claim.binds() {
         return Err(format!("{} is its home", node_name(view, &to)));
     }
-    let (group, table) = (Group::of(view, claim), Table::new(view));
+    let (group, table) = (Groups::new(view).of(claim), Table::new(view));
     group.check(view.moving_volumes().count())?;
     let row = table.find(&to).and_then(|at| table.rows.get(at));
     group.check_target(row.ok_or_else(|| format!("node {to} not found"))?, force)?;
     Ok(group.begin(to, mint))
 }
 
-/// Ends the move of a volume, or else its backup.
+/// Ends the promotion or move of a volume, or else its backup.
 pub(crate) fn cancel(view: &Store, claim: &VolumeClaim, now: Time) -> Vec<Change> {
+    if claim.replication.protection.is_promoting() {
+        return super::promotions::abort(view, claim, Some(CANCELLED), now);
+    }
     if claim.moving.is_none() && claim.backups.running.is_some() {
         return vec![put(claim, |claim| claim.backups.abort(CANCELLED))];
     }
@@ -327,15 +264,25 @@ fn step(
             MovePhase::Copying => claim.moving = enter(MovePhase::Stopping),
             MovePhase::Stopping => claim.moving = enter(MovePhase::Finishing),
             MovePhase::Finishing => {
-                let old = std::mem::replace(&mut claim.node, moving.to);
-                claim.moved_from = Some(old).filter(|old| *old != moving.to);
-                (claim.copy, claim.state) = (claim.copy.next(), ClaimState::Confirmed);
-                claim.moving = None;
-                claim.backups.abort("the volume has moved");
+                // After a restore the standby keeps its copy for a day, as the home does.
+                if moving.standby.is_none() && moving.restore.is_none() {
+                    super::standbys::dismiss(view, claim);
+                }
+                arrive(claim, moving.to, moving.standby);
             }
         })
     };
     group.iter().map(next).collect()
+}
+
+/// Makes the copy that a node has received, or has kept as this standby, the current one.
+pub(super) fn arrive(claim: &mut VolumeClaim, to: NodeId, standby: Option<JobId>) {
+    let old = std::mem::replace(&mut claim.node, to);
+    claim.moved_from = Some(old).filter(|old| *old != to);
+    (claim.copy, claim.state) = (claim.copy.next(), ClaimState::Confirmed);
+    claim.moving = None;
+    claim.backups.abort("the volume has moved");
+    claim.replication.restart(standby);
 }
 
 /// Reason to give a move up. A node that waits for its session with a new leader is none.
@@ -387,6 +334,7 @@ pub(super) fn drain_pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> 
         view, scope, now, ..
     } = input;
     let table = LazyCell::new(|| Table::new(view));
+    let groups = LazyCell::new(|| Groups::new(view));
     let (mut pieces, mut seen) = (Vec::new(), BTreeSet::new());
     let mut incoming: BTreeMap<NodeId, u32> = BTreeMap::new();
     for moving in view
@@ -414,7 +362,7 @@ pub(super) fn drain_pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> 
             {
                 continue;
             }
-            let group = Group::of(view, claim);
+            let group = groups.of(claim);
             seen.extend(group.claims.keys().copied());
             match group
                 .check(moving)

@@ -9,6 +9,7 @@ mod delivery;
 mod nodes;
 mod routes;
 mod services;
+mod standbys;
 mod volumes;
 
 use crate::Store;
@@ -94,7 +95,7 @@ impl Problem {
     pub fn explanation(&self) -> String {
         let Self { name, reason, .. } = self;
         match self.subject.object {
-            Object::Backup => format!("volume {name}: {reason}"),
+            Object::Backup | Object::Standby => format!("volume {name}: {reason}"),
             Object::Certificate => format!("{name}: {reason}"),
             _ => reason.clone(),
         }
@@ -113,6 +114,7 @@ const fn delay(kind: Kind) -> Nanos {
         | Kind::CertificateExpires
         | Kind::ReleaseFailed
         | Kind::NewImage
+        | Kind::FailedOver
         | Kind::BackupOverdue
         | Kind::CheckFailed => 0,
         Kind::RouteFailing | Kind::DiskFull | Kind::NodeWarning | Kind::ReceiverFailing => {
@@ -142,6 +144,7 @@ impl Problems {
         found.extend(delivery::images(view, facts.now));
         found.extend(routes::problems(view, facts));
         found.extend(volumes::problems(view));
+        found.extend(standbys::problems(view));
         found.extend(receivers(view, facts));
         found.into_iter().collect()
     }

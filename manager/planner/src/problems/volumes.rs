@@ -1,7 +1,7 @@
 //! Problems of claimed volumes, and of backups.
 
 use super::Problem;
-use crate::{Store, backups, strays, volumes};
+use crate::{Store, backups, standbys, strays, volumes};
 use std::cell::LazyCell;
 use wsw_api::problem::{Kind, Object};
 use wsw_api::spec::Availability;
@@ -29,6 +29,14 @@ pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
         _ if !is_lost && is_closed && view.answers(&claim.node) => {
             let fix = format!("wsw node update --availability active {}", claim.node);
             return ("Let the volume's node take tasks again".into(), fix);
+        }
+        best if best.is_none_or(|(_, kinship)| kinship < Kinship::Same)
+            && standbys::with_copy(view, claim).is_some() =>
+        {
+            (
+                "use the copy of its standby",
+                format!("wsw volume promote {name}"),
+            )
         }
         Some((node, kinship)) if kinship >= Kinship::Same || (is_lost && !has_backups) => (
             "use the copy that wsw volume ls --cluster lists",

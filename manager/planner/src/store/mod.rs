@@ -140,6 +140,7 @@ pub struct Store {
     volumes: OrdMap<String, Arc<VolumeClaim>>,
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
     moving_volumes: OrdSet<String>,
+    replicated_volumes: OrdSet<String>,
     strays: OrdMap<NodeId, Arc<[StrayCopy]>>,
     strays_by_name: OrdMap<String, OrdSet<NodeId>>,
     values: Values,

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::volume::settings::BackupSettings;
-use wsw_api::volume::{MoveProgress, StrayCopy, SwarmBackups, VolumeClaim, VolumeReport, settings};
+use wsw_api::volume::{
+    CopyState, MoveProgress, StrayCopy, SwarmBackups, VolumeClaim, VolumeReport, settings,
+};
 
 impl Store {
     /// True if volumes of this swarm are claimed.
@@ -36,6 +38,11 @@ impl Store {
     /// Claims of the volumes that are moving.
     pub fn moving_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
         (self.moving_volumes.iter()).filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Claims that have a standby, or a reason why they lack one.
+    pub fn replicated_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
+        (self.replicated_volumes.iter()).filter_map(|name| self.volumes.get(name))
     }
 
     /// The swarm's own settings for backups.
@@ -113,6 +120,7 @@ impl Store {
             }
         }
         self.moving_volumes.remove(name);
+        self.replicated_volumes.remove(name);
         let Some(new) = new else { return };
         for node in new.nodes() {
             let names = self.volumes_by_node.entry(node).or_default();
@@ -120,6 +128,9 @@ impl Store {
         }
         if new.moving.is_some() {
             self.moving_volumes.insert(name.to_owned());
+        }
+        if new.replication.standby.is_some() || new.replication.obstacle.is_some() {
+            self.replicated_volumes.insert(name.to_owned());
         }
         self.volumes.insert(name.to_owned(), new);
     }
@@ -131,7 +142,11 @@ impl Store {
         touched: &mut ChangeSet,
     ) {
         let claim = self.volume_claim(&row.name);
-        if let Some(claim) = claim.filter(|claim| claim.accepts(node, row)) {
+        // A restored swarm may not know of a failover. Its old home must stay fenced.
+        let is_held = |claim: &VolumeClaim| {
+            matches!(row.found, CopyState::Lease(..)) && crate::strays::is_outdated(self, claim)
+        };
+        if let Some(claim) = claim.filter(|claim| claim.accepts(node, row) && !is_held(claim)) {
             let new = claim.after(&row.found).map(Arc::new);
             self.set_volume_claim(&row.name, new, touched);
         }

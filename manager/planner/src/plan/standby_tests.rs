@@ -1,0 +1,297 @@
+//! Tests of standbys and promotions.
+
+use super::claim_tests::{PRESENT, report, set_availability, wanted, with_volume};
+use crate::fixture::{World, node_id};
+use crate::{standbys, strays};
+use wsw_api::control::Write;
+use wsw_api::entry::Change;
+use wsw_api::id::ServiceId;
+use wsw_api::labels::{FAILOVER, OFFLINE, PRIVILEGED, SQLITE, STANDBY, STANDBY_APART};
+use wsw_api::object::NodeState;
+use wsw_api::spec::{Availability, Mount, MountKind, ServiceSpec};
+use wsw_api::time::{MINUTE, Time};
+use wsw_api::volume::lease::{Phase, Request};
+use wsw_api::volume::{CopyState, Replication, StandbyProgress, StrayCopy};
+
+const BOTH: [&str; 2] = ["data", "log"];
+
+fn label(spec: &mut ServiceSpec, name: &str, value: &str) {
+    spec.annotations.labels.insert(name.into(), value.into());
+}
+
+fn spec() -> ServiceSpec {
+    let mut spec = with_volume("db", 1, "data");
+    let mounts = &mut spec.task.container.mounts;
+    mounts.push(Mount {
+        source: "log".into(),
+        target: "/log".into(),
+        ..mounts[0].clone()
+    });
+    label(&mut spec, STANDBY, "10s");
+    label(&mut spec, FAILOVER, "60s");
+    spec
+}
+
+fn state(world: &World, name: &str) -> Replication {
+    (*world.store.volume_claim(name).unwrap().replication).clone()
+}
+
+fn ask(world: &mut World, node: u64, names: &[&str], request: Request) {
+    for name in names {
+        let claim = world.store.volume_claim(name).unwrap();
+        let found = CopyState::Lease(claim.replication.protection.round, request);
+        let (node, rows) = (node_id(node), claim.report(found).into_iter().collect());
+        world.apply(vec![Change::VolumeReports { node, rows }]);
+    }
+    world.settle();
+}
+
+/// Three workers. The task runs on the first, and its volumes have a current standby on the second.
+fn replicated() -> (World, ServiceId) {
+    let mut world = World::latest(3);
+    for node in 1..=3 {
+        world.set_node(node, |node| node.manager = None);
+    }
+    let id = world.create(spec());
+    BOTH.iter()
+        .for_each(|name| report(&mut world, name, PRESENT));
+    world.settle();
+    let standby = state(&world, "data").standby.unwrap();
+    assert_eq!(
+        (standby.node, &standby.volumes),
+        (node_id(2), &BOTH.map(String::from).into())
+    );
+    for name in BOTH {
+        report(
+            &mut world,
+            name,
+            CopyState::Standby(standby.id, StandbyProgress::Current),
+        );
+    }
+    (world, id)
+}
+
+fn protected() -> (World, ServiceId) {
+    let (mut world, id) = replicated();
+    ask(&mut world, 1, &BOTH, Request::Protect);
+    (world, id)
+}
+
+fn set_state(world: &mut World, node: u64, state: NodeState) {
+    world.node_status(node, state);
+    world.settle();
+}
+
+fn phase(world: &World) -> Phase {
+    state(world, "data").protection.phase
+}
+
+#[test]
+fn all_volumes_of_a_task_fail_over_together() {
+    let (mut world, id) = protected();
+    set_state(&mut world, 1, NodeState::Down);
+    ask(&mut world, 1, &BOTH, Request::Release(0));
+    ask(&mut world, 3, &BOTH, Request::Expire(Time(7)));
+    assert_eq!(phase(&world), Phase::Promoting);
+    ask(&mut world, 2, &["data"], Request::Expire(Time(7)));
+    assert_eq!(wanted(&world, id), "1 n1 running running");
+    ask(&mut world, 2, &["log"], Request::Expire(Time(7)));
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+
+    let claim = world.store.volume_claim("log").unwrap().clone();
+    let own = &claim.replication;
+    assert_eq!(
+        (own.node(), own.protection.phase),
+        (Some(node_id(3)), Phase::Unprotected)
+    );
+    let old = |epoch| StrayCopy {
+        name: "log".into(),
+        stamp: wsw_api::volume::CopyId {
+            epoch,
+            ..claim.copy
+        },
+        aside: Some(".old-1".into()),
+    };
+    assert_eq!(
+        [0, 1].map(|epoch| strays::is_superseded(&world.store, &old(epoch))),
+        [true, false]
+    );
+}
+
+#[test]
+fn only_a_person_promotes_unless_all_is_well() {
+    type Fault = fn(&mut World, ServiceId);
+    let faults: [Fault; 4] = [
+        |world, _| ask(world, 1, &["log"], Request::Release(0)),
+        |world, id| world.update(id, |spec| label(spec, FAILOVER, "off")),
+        |world, id| world.update(id, |spec| label(spec, FAILOVER, "30s")),
+        |world, _| {
+            set_availability(world, 3, Availability::Drain);
+            set_availability(world, 2, Availability::Pause);
+        },
+    ];
+    for fault in faults {
+        let (mut world, id) = protected();
+        let promote = || Write::PromoteVolume {
+            name: "data".into(),
+        };
+        assert!(
+            world
+                .write(promote())
+                .unwrap_err()
+                .message
+                .contains("not down")
+        );
+        fault(&mut world, id);
+        world.settle();
+        set_state(&mut world, 1, NodeState::Down);
+        assert!(!state(&world, "data").protection.is_promoting());
+        world.write(promote()).unwrap();
+        ask(&mut world, 2, &BOTH, Request::Expire(Time(7)));
+        assert_eq!(world.store.volume_claim("log").unwrap().node, node_id(2));
+    }
+}
+
+#[test]
+fn promotion_ends_with_its_reason() {
+    type End = fn(&mut World);
+    let ends: [(End, &str); 3] = [
+        (|world| set_state(world, 1, NodeState::Ready), ""),
+        (
+            |world| ask(world, 2, &["log"], Request::Decline),
+            "no whole copy",
+        ),
+        (
+            |world| drop(world.write(Write::CancelVolume { name: "log".into() })),
+            "cancelled",
+        ),
+    ];
+    for (end, reason) in ends {
+        let (mut world, id) = protected();
+        set_state(&mut world, 1, NodeState::Down);
+        ask(&mut world, 2, &["data"], Request::Expire(Time(7)));
+        end(&mut world);
+        let claim = world.store.volume_claim("data").unwrap();
+        let shown = claim.failed_move.as_ref().map_or("", |it| &it.reason);
+        assert!(
+            shown.contains(reason) && shown.is_empty() == reason.is_empty(),
+            "{shown}"
+        );
+        assert_eq!(
+            (phase(&world), wanted(&world, id)),
+            (Phase::Unprotected, "1 n1 running running".into())
+        );
+    }
+}
+
+#[test]
+fn standby_is_replaced_after_a_while_or_when_it_is_unfit() {
+    let (mut world, id) = protected();
+    let first = state(&world, "data").id().unwrap();
+    set_state(&mut world, 2, NodeState::Down);
+    assert_eq!(state(&world, "data").id(), Some(first));
+    world.now = world.now.after(6 * MINUTE);
+    world.settle();
+    let own = state(&world, "log");
+    assert_eq!((own.node(), own.dismissed), (Some(node_id(3)), None));
+    assert_eq!(
+        (own.protection.phase, own.progress),
+        (Phase::Unprotected, StandbyProgress::Copying)
+    );
+
+    set_state(&mut world, 2, NodeState::Ready);
+    world.update(id, |spec| label(spec, STANDBY_APART, "node.labels.rack"));
+    world.settle();
+    let why = standbys::unprotected(world.store.volume_claim("data").unwrap()).unwrap();
+    assert_eq!(why, "n3 has no other value of the label rack than the home");
+    ask(&mut world, 1, &BOTH, Request::Protect);
+    assert_eq!(phase(&world), Phase::Unprotected);
+    world.set_node(2, |node| {
+        node.spec
+            .annotations
+            .labels
+            .extend([("rack".into(), "b".into())])
+    });
+    world.settle();
+    assert_eq!(state(&world, "data").node(), Some(node_id(2)));
+}
+
+#[test]
+fn standby_outlives_its_service_while_the_home_is_down() {
+    let (mut world, id) = replicated();
+    set_state(&mut world, 1, NodeState::Down);
+    world.write(Write::RemoveService { id }).unwrap();
+    world.settle();
+    assert_eq!(state(&world, "data").node(), Some(node_id(2)));
+    set_state(&mut world, 1, NodeState::Ready);
+    let own = state(&world, "data");
+    assert_eq!(
+        (own.standby, own.dismissed.map(|it| it.1)),
+        (None, Some(node_id(2)))
+    );
+}
+
+#[test]
+fn refusals_name_the_label() {
+    type Edit = fn(&mut ServiceSpec);
+    fn container(spec: &mut ServiceSpec, name: &str, value: &str) {
+        spec.task.container.labels.insert(name.into(), value.into());
+    }
+    let cases: [(Edit, &str, &str); 10] = [
+        (
+            |it| drop(it.annotations.labels.remove(STANDBY)),
+            FAILOVER,
+            "also set",
+        ),
+        (|it| label(it, FAILOVER, "15s"), FAILOVER, "at least 20s"),
+        (|it| label(it, FAILOVER, "0s"), FAILOVER, SQLITE),
+        (|it| label(it, OFFLINE, "keep"), FAILOVER, "kept offline"),
+        (
+            |it| it.task.host_network = true,
+            FAILOVER,
+            "network of its node",
+        ),
+        (
+            |it| container(it, PRIVILEGED, "true"),
+            FAILOVER,
+            "all privileges",
+        ),
+        (
+            |it| {
+                it.task
+                    .container
+                    .confinement
+                    .capability_add
+                    .push("net_admin".into())
+            },
+            FAILOVER,
+            "NET_ADMIN",
+        ),
+        (
+            |it| {
+                let mount = &mut it.task.container.mounts[1];
+                (mount.kind, mount.source) = (MountKind::Bind, "/srv".into());
+            },
+            FAILOVER,
+            "writes to /log",
+        ),
+        (|it| it.task.container.mounts.clear(), STANDBY, "no volume"),
+        (
+            |it| it.mode = wsw_api::spec::ServiceMode::Global,
+            STANDBY,
+            "no volume",
+        ),
+    ];
+    for (edit, name, words) in cases {
+        let mut spec = Box::new(spec());
+        edit(&mut spec);
+        let error = World::latest(2)
+            .write(Write::CreateService { spec })
+            .unwrap_err()
+            .message;
+        assert!(
+            error.starts_with(&format!("label {name}: ")) && error.contains(words),
+            "{error}"
+        );
+    }
+}
