@@ -1,6 +1,6 @@
 //! Files of Linux with all their properties, read through handles that follow no link.
 
-use super::{BLOCK, Entry, Identity, Properties};
+use super::{BLOCK, Entry, Identity, Properties, Source};
 use crate::{Metadata, Node};
 use rustix::fs::{FileType, Mode, OFlags, SeekFrom, Timespec};
 use rustix::io::Errno;
@@ -14,8 +14,11 @@ use std::path::Path;
 const TRACK_WRITES: [u32; 3] = [
     0x0000_ef53, // ext4
     0x5846_5342, // XFS
-    0x9123_683e, // Btrfs
+    BTRFS,
 ];
+const BTRFS: u32 = 0x9123_683e;
+/// Inode of the empty directory that stands for a subvolume in a snapshot of Btrfs.
+const OMITTED_SUBVOLUME: u64 = 2;
 
 /// The label of SELinux belongs to the node.
 pub(super) fn is_copied(attribute: &str) -> bool {
@@ -62,12 +65,26 @@ impl Properties {
     }
 }
 
-impl Entry for Node {
+fn file_system(node: &Node) -> io::Result<u32> {
+    Ok(rustix::fs::fstatfs(&node.fd)?.f_type as u32)
+}
+
+impl Source for Node {
     fn top(path: &Path) -> io::Result<Self> {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
         Ok(Self::new(rustix::fs::open(path, flags, Mode::empty())?)?)
     }
 
+    fn clean(&self) -> io::Result<bool> {
+        let tracks = self.is_directory() && TRACK_WRITES.contains(&file_system(self)?);
+        if tracks {
+            rustix::fs::syncfs(self.directory()?)?;
+        }
+        Ok(tracks)
+    }
+}
+
+impl Entry for Node {
     fn properties(&self) -> io::Result<Properties> {
         Properties::of(self)
     }
@@ -82,6 +99,10 @@ impl Entry for Node {
     }
 
     fn list(&self) -> io::Result<Vec<CString>> {
+        if self.status.st_ino == OMITTED_SUBVOLUME && file_system(self)? == BTRFS {
+            let why = "a snapshot lacks the files of this subvolume";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
         Ok(self.names()?)
     }
 
@@ -91,15 +112,6 @@ impl Entry for Node {
 
     fn content(&self) -> io::Result<File> {
         Ok(self.read()?)
-    }
-
-    fn tracks_writes(&self, cleans: bool) -> io::Result<bool> {
-        let kind = rustix::fs::fstatfs(&self.fd)?.f_type as u32;
-        let tracks = self.is_directory() && TRACK_WRITES.contains(&kind);
-        if tracks && cleans {
-            rustix::fs::syncfs(self.directory()?)?;
-        }
-        Ok(tracks)
     }
 
     fn next_data(file: &File, from: u64) -> io::Result<Option<u64>> {

@@ -72,9 +72,7 @@ impl Writer {
             .into_inner()
             .map_err(io::IntoInnerError::into_error)?;
         file.rewind()?;
-        let mut file = BufReader::new(file);
-        let next = read_message(&mut file)?;
-        Ok(Reader { file, next })
+        Reader::new(file)
     }
 }
 
@@ -84,6 +82,21 @@ pub(super) struct Reader {
 }
 
 impl Reader {
+    /// Reads a manifest from the position of the file.
+    pub(super) fn new(file: File) -> io::Result<Self> {
+        let mut file = BufReader::new(file);
+        let next = read_message(&mut file)?;
+        Ok(Self { file, next })
+    }
+
+    /// Writes the records that it has not taken, and keeps them.
+    pub(super) fn copy(&mut self, out: &mut impl io::Write) -> io::Result<()> {
+        let position = self.file.stream_position()?;
+        write_message(out, &self.next)?;
+        io::copy(&mut self.file, out)?;
+        self.file.seek(io::SeekFrom::Start(position)).map(drop)
+    }
+
     pub(super) fn peek(&self) -> &Record {
         &self.next
     }

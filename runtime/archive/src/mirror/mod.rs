@@ -17,6 +17,8 @@ mod portable;
 #[cfg(target_os = "linux")]
 mod receive;
 mod send;
+#[cfg(target_os = "linux")]
+mod snapshot;
 #[cfg(all(test, target_os = "linux"))]
 mod tests;
 
@@ -24,6 +26,8 @@ pub use exchange::{Observer, Reply, download, into_empty, receive, supervise, up
 #[cfg(target_os = "linux")]
 pub use receive::Receiver;
 pub use send::{Pass, Sender};
+#[cfg(target_os = "linux")]
+pub use snapshot::{SharedRanges, Snapshot};
 
 use ring::digest::{Context, SHA256};
 use serde::de::DeserializeOwned;
@@ -85,7 +89,7 @@ enum Change {
     },
     /// Follows a pass that is not the last one. The receiver answers it.
     Pause,
-    /// Ends the stream. The receiver compares its tree with this digest.
+    /// Follows a pass over a source at rest. The receiver compares its tree with this digest.
     Verify(Vec<u8>),
     /// Ends the stream of an export with the sender's error.
     Abort(String),
@@ -109,23 +113,27 @@ struct Properties {
 
 /// A file of the source, as a system shows it.
 trait Entry: Sized {
-    /// Opens the top of a source. Only here a symbolic link is followed.
-    fn top(path: &Path) -> io::Result<Self>;
     fn properties(&self) -> io::Result<Properties>;
     fn identity(&self) -> Identity;
     /// Names in a directory, sorted by their bytes.
     fn list(&self) -> io::Result<Vec<CString>>;
     fn child(&self, name: &CStr) -> io::Result<Self>;
     fn content(&self) -> io::Result<File>;
-    /// Returns true if the first write to a clean page changes the ctime of a file here. With `cleans`
-    /// all pages are written first.
-    fn tracks_writes(&self, cleans: bool) -> io::Result<bool>;
     /// Offset of the first block at or after `from` that is not a hole.
     fn next_data(file: &File, from: u64) -> io::Result<Option<u64>>;
 }
 
+/// A source that may be in use.
+trait Source: Entry {
+    /// Opens its top. Only here a symbolic link is followed.
+    fn top(path: &Path) -> io::Result<Self>;
+    /// Returns true if the first write to a clean page changes the ctime of a file here, and then writes all
+    /// pages.
+    fn clean(&self) -> io::Result<bool>;
+}
+
 /// What tells a file from others, and from its earlier state.
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Identity {
     /// Device and inode.
     file: (u64, u64),
@@ -138,7 +146,8 @@ fn out_of_order() -> io::Error {
     io::Error::other("the changes are out of order")
 }
 
-fn random<const N: usize>() -> io::Result<[u8; N]> {
+/// Returns random bytes.
+pub fn random<const N: usize>() -> io::Result<[u8; N]> {
     let mut bytes = [0; N];
     let filled = ring::rand::SecureRandom::fill(&ring::rand::SystemRandom::new(), &mut bytes);
     filled.map_err(|_| io::Error::other("there are no random numbers"))?;

@@ -26,11 +26,17 @@ mod source {
     /// A file with its status.
     pub(in crate::mirror) struct Found(PathBuf, fs::Metadata);
 
-    impl Entry for Found {
+    impl crate::mirror::Source for Found {
         fn top(path: &Path) -> io::Result<Self> {
             Ok(Self(path.to_owned(), path.metadata()?))
         }
 
+        fn clean(&self) -> io::Result<bool> {
+            Ok(false)
+        }
+    }
+
+    impl Entry for Found {
         fn properties(&self) -> io::Result<Properties> {
             let Self(path, status) = self;
             let permissions = std::os::unix::fs::MetadataExt::mode(status) & 0o7777;
@@ -75,10 +81,6 @@ mod source {
 
         fn content(&self) -> io::Result<File> {
             File::open(&self.0)
-        }
-
-        fn tracks_writes(&self, _: bool) -> io::Result<bool> {
-            Ok(false)
         }
 
         fn next_data(_: &File, from: u64) -> io::Result<Option<u64>> {

@@ -48,10 +48,19 @@ impl Receiver {
         input: &mut impl Read,
         answer: &mut dyn FnMut() -> io::Result<()>,
     ) -> io::Result<()> {
+        while !self.pass(input)? {
+            answer()?;
+        }
+        Ok(())
+    }
+
+    /// Applies one pass, and syncs it. Returns true if the directory equals the source now. A pass that was
+    /// interrupted can be applied again.
+    pub fn pass(&mut self, input: &mut impl Read) -> io::Result<bool> {
         loop {
             match read_message(input)? {
-                Change::Pause => answer()?,
-                Change::Verify(expected) => return self.verify(&expected),
+                Change::Pause => return Ok(false),
+                Change::Verify(expected) => return self.verify(&expected).map(|()| true),
                 Change::Abort(why) => return Err(io::Error::other(why)),
                 change => self
                     .apply(change, input)

@@ -6,13 +6,16 @@
 //! the file system, and trusts only the files that were older than that.
 
 use super::manifest::{Reader, Record, Stamp, Tag, Writer};
-use super::{BLOCK, Change, DIRECTORY, Entry, MAX_DEPTH, Properties, REGULAR, SOCKET, TYPE};
+use super::{
+    BLOCK, Change, DIRECTORY, Entry, MAX_DEPTH, Properties, REGULAR, SOCKET, Source, TYPE,
+};
 use super::{TreeDigest, ZEROS, at, join, random, write_message};
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use std::collections::HashMap;
 use std::ffi::CString;
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -29,19 +32,28 @@ const MAX_REPEATS: usize = 3;
 pub enum Pass {
     /// Files may change meanwhile.
     Live,
-    /// Nothing writes any more. The receiver verifies its tree afterwards.
+    /// Nothing writes now. The receiver verifies its tree afterwards.
     Last,
     /// The last one if it finds the source as the previous one did, and otherwise a live one.
     LastIfUnchanged,
 }
 
+/// Returns the sorted ranges in which a file is as the last pass has read it. It gets the file's path, its
+/// device and inode, and its content.
+pub(super) type Unchanged<'a> = &'a dyn Fn(&[u8], (u64, u64), &File) -> Vec<Range<u64>>;
+
 /// See the module's documentation.
 pub struct Sender {
-    source: PathBuf,
+    pub(super) source: PathBuf,
     /// Directory for the manifests.
     scratch: PathBuf,
     manifest: Reader,
+    secret: [u8; 16],
     key: LessSafeKey,
+    /// Files whose ctime is before this second have been clean since.
+    settled: Option<i64>,
+    /// Its value in the last pass.
+    pub(super) trusted: Option<i64>,
     /// Bytes of files that all passes have sent.
     sent: u64,
     /// Digest of the tree in the last pass.
@@ -51,13 +63,33 @@ pub struct Sender {
 impl Sender {
     /// A source that is a regular file is sent as a directory with only this file.
     pub fn new(source: &Path, scratch: &Path) -> io::Result<Self> {
-        let key = UnboundKey::new(&AES_128_GCM, &random::<16>()?).map_err(io::Error::other)?;
         let mut empty = Writer::new(scratch)?;
         empty.push(&Record::End)?;
+        Self::with(source, scratch, random()?, empty.into_reader()?)
+    }
+
+    /// Continues after the pass that [`Self::save`] has recorded.
+    pub fn load(source: &Path, scratch: &Path, mut saved: File) -> io::Result<Self> {
+        let mut secret = [0; 16];
+        saved.read_exact(&mut secret)?;
+        Self::with(source, scratch, secret, Reader::new(saved)?)
+    }
+
+    /// Writes what it knows of the last pass. Tasks must not read that.
+    pub fn save(&mut self, out: &mut impl Write) -> io::Result<()> {
+        out.write_all(&self.secret)?;
+        self.manifest.copy(out)
+    }
+
+    fn with(source: &Path, scratch: &Path, secret: [u8; 16], manifest: Reader) -> io::Result<Self> {
+        let key = UnboundKey::new(&AES_128_GCM, &secret).map_err(io::Error::other)?;
         Ok(Self {
             source: source.to_owned(),
             scratch: scratch.to_owned(),
-            manifest: empty.into_reader()?,
+            manifest,
+            secret,
+            settled: None,
+            trusted: None,
             key: LessSafeKey::new(key),
             sent: 0,
             digest: Vec::new(),
@@ -96,24 +128,50 @@ impl Sender {
         self.pass_over::<Native>(pass, out, progress).map(drop)
     }
 
+    /// Syncs the source, as a live pass does. The passes after the next one then pass over the files that have
+    /// not changed since.
+    pub fn clean(&mut self) -> io::Result<()> {
+        self.clean_at(&Native::top(&self.source)?)
+    }
+
+    fn clean_at(&mut self, top: &impl Source) -> io::Result<()> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        // A second earlier, because the kernel's clock for files is coarse.
+        let settled = now.as_secs().saturating_sub(1) as i64;
+        self.settled = top.clean()?.then_some(settled);
+        Ok(())
+    }
+
     /// Returns true if the pass was the last one.
-    pub(super) fn pass_over<E: Entry>(
+    pub(super) fn pass_over<E: Source>(
         &mut self,
         pass: Pass,
         out: &mut impl Write,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> io::Result<bool> {
-        let (top, name) = (E::top(&self.source)?, self.source.file_name());
-        let name = CString::new(name.unwrap_or_default().as_encoded_bytes())?;
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-        // A second earlier, because the kernel's clock for files is coarse.
-        let settled = now.as_secs().saturating_sub(1) as i64;
+        let top = E::top(&self.source)?;
+        if pass != Pass::Last {
+            self.clean_at(&top)?;
+        }
+        self.walk((&top, &|_, _, _| Vec::new()), pass, out, progress)
+    }
+
+    pub(super) fn walk(
+        &mut self,
+        (top, unchanged): (&impl Entry, Unchanged<'_>),
+        pass: Pass,
+        out: &mut impl Write,
+        progress: &mut dyn FnMut(u64) -> io::Result<()>,
+    ) -> io::Result<bool> {
+        let name = self.source.file_name().unwrap_or_default();
+        let name = CString::new(name.as_encoded_bytes())?;
+        self.trusted = self.settled;
         let mut walk = Walk {
             new: Writer::new(&self.scratch)?,
             sender: self,
             out,
             progress,
-            settled: top.tracks_writes(pass != Pass::Last)?.then_some(settled),
+            unchanged,
             links: HashMap::new(),
             digest: TreeDigest::new(),
             has_new_content: false,
@@ -121,8 +179,8 @@ impl Sender {
         };
         let properties = top.properties()?;
         match properties.mode & TYPE {
-            DIRECTORY => walk.directory(&top, properties, b"", 0, true)?,
-            REGULAR => walk.single_file(&top, properties, name)?,
+            DIRECTORY => walk.directory(top, properties, b"", 0, true)?,
+            REGULAR => walk.single_file(top, properties, name)?,
             _ => return Err(io::Error::other("it is no directory and no regular file")),
         }
         let (new, digest, has_new_content) = (walk.new, walk.digest.finish(), walk.has_new_content);
@@ -158,8 +216,7 @@ struct Walk<'w, W> {
     out: &'w mut W,
     progress: &'w mut dyn FnMut(u64) -> io::Result<()>,
     new: Writer,
-    /// Files whose ctime is before this second were clean when the pass began.
-    settled: Option<i64>,
+    unchanged: Unchanged<'w>,
     /// First path of each file with several names.
     links: HashMap<(u64, u64), Vec<u8>>,
     digest: TreeDigest,
@@ -293,13 +350,17 @@ impl<W: Write> Walk<'_, W> {
                 None => Change::Special(name, properties),
             });
         }
-        let is_settled = self.settled.is_some_and(|settled| changed.0 < settled);
+        let is_settled = self
+            .sender
+            .settled
+            .is_some_and(|settled| changed.0 < settled);
         let stamp = Stamp {
             file,
             changed: is_settled.then_some(changed),
         };
         let known = match &old {
-            Some(Record::File(_, known)) if known.file == file => Some(*known),
+            // The device is another one in each snapshot, and may be after a reboot.
+            Some(Record::File(_, known)) if known.file.1 == file.1 => Some(*known),
             _ => None,
         };
         self.take_old(old.as_ref(), known.is_some())?;
@@ -314,19 +375,40 @@ impl<W: Write> Walk<'_, W> {
                 name,
                 is_new: known.is_none(),
             })?;
-            self.blocks::<E>(&content, properties.size, known.is_some())?;
+            let same = known.map(|_| (self.unchanged)(path, file, &content));
+            self.blocks::<E>(&content, properties.size, same)?;
             self.send(&Change::Close(properties))?;
         }
         self.new.push(&Record::End)
     }
 
-    /// Sends the blocks of a file that differ. With `is_known`, those of the last pass are next in the
-    /// manifest.
-    fn blocks<E: Entry>(&mut self, file: &File, size: u64, is_known: bool) -> io::Result<()> {
-        let mut from = 0;
-        while let Some(offset) = E::next_data(file, from)?.filter(|offset| *offset < size) {
+    /// Sends the blocks of a file that differ. With `same`, those of the last pass are next in the
+    /// manifest, and nothing within these ranges is sent. Whole blocks there are not read.
+    fn blocks<E: Entry>(
+        &mut self,
+        file: &File,
+        size: u64,
+        same: Option<Vec<Range<u64>>>,
+    ) -> io::Result<()> {
+        let (is_known, same, mut from) = (same.is_some(), same.unwrap_or_default(), 0);
+        let is_same = |offset: u64| {
+            let end = offset + BLOCK as u64;
+            let range = same.get(same.partition_point(|range| range.end < end));
+            end <= size && range.is_some_and(|range| range.start <= offset)
+        };
+        let next = |from| match is_same(from) {
+            true => Ok(Some(from)),
+            false => E::next_data(file, from),
+        };
+        while let Some(offset) = next(from)?.filter(|offset| *offset < size) {
             (self.progress)(self.sender.sent)?;
             from = offset + BLOCK as u64;
+            if is_same(offset) {
+                if let Some(tag) = self.clear_before(offset)? {
+                    self.new.push(&Record::Block(offset, tag))?;
+                }
+                continue;
+            }
             let length = (size - offset).min(BLOCK as u64) as usize;
             let mut block = std::mem::take(&mut self.block);
             read_block(file, offset, &mut block[..length])?;
@@ -334,12 +416,14 @@ impl<W: Write> Walk<'_, W> {
                 let tag = self.sender.tag(&block[..length])?;
                 self.new.push(&Record::Block(offset, tag))?;
                 if !is_known || self.clear_before(offset)? != Some(tag) {
-                    self.send(&Change::Write {
-                        offset,
-                        length: length as u32,
-                    })?;
-                    self.out.write_all(&block[..length])?;
-                    self.sender.sent += length as u64;
+                    for part in outside(&same, offset..offset + length as u64) {
+                        let bytes =
+                            &block[(part.start - offset) as usize..(part.end - offset) as usize];
+                        let (offset, length) = (part.start, bytes.len() as u32);
+                        self.send(&Change::Write { offset, length })?;
+                        self.out.write_all(bytes)?;
+                        self.sender.sent += u64::from(length);
+                    }
                 }
             }
             self.block = block;
@@ -364,6 +448,19 @@ impl<W: Write> Walk<'_, W> {
         }
         Ok(None)
     }
+}
+
+/// Returns the parts of a block that lie in none of some sorted ranges.
+fn outside(ranges: &[Range<u64>], mut block: Range<u64>) -> Vec<Range<u64>> {
+    let mut parts = Vec::new();
+    let later = &ranges[ranges.partition_point(|range| range.end <= block.start)..];
+    for range in later.iter().take_while(|range| range.start < block.end) {
+        parts.push(block.start..range.start);
+        block.start = range.end;
+    }
+    parts.push(block);
+    parts.retain(|part| !part.is_empty());
+    parts
 }
 
 /// Reads a block. What a file has lost meanwhile reads as zeros: the next pass corrects it.

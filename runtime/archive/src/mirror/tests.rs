@@ -303,3 +303,49 @@ fn copy_is_complete_only_when_the_source_rests() {
     receive(&copy, &mut &stream[..], &mut || Ok(())).unwrap();
     assert_eq!(fs::read(copy.join("table")).unwrap(), b"row 1");
 }
+
+/// A standby applies a pass again after a crash, and the home continues from its saved manifest.
+#[test]
+fn an_interrupted_pass_can_be_applied_again() {
+    let (dir, source, copy) = directories();
+    let write = |name: &str, byte| fs::write(source.join(name), vec![byte; 3 * BLOCK]).unwrap();
+    fs::create_dir(source.join("directory")).unwrap();
+    for name in ["changed", "directory/inner", "gone", "replaced"] {
+        write(name, 1);
+    }
+    fs::hard_link(source.join("changed"), source.join("link")).unwrap();
+    let mut sender = Sender::new(&source, dir.path()).unwrap();
+    let (mut first, mut second, saved) = (Vec::new(), Vec::new(), dir.path().join("saved"));
+    sender
+        .pass(Pass::Last, &mut first, &mut |_| Ok(()))
+        .unwrap();
+    sender.save(&mut File::create(&saved).unwrap()).unwrap();
+
+    let changed = File::options().write(true).open(source.join("changed"));
+    changed.unwrap().write_all_at(b"new", BLOCK as u64).unwrap();
+    fs::remove_file(source.join("link")).unwrap();
+    fs::rename(source.join("gone"), source.join("replaced")).unwrap();
+    fs::remove_dir_all(source.join("directory")).unwrap();
+    fs::write(source.join("directory"), "a file now").unwrap();
+    fs::write(source.join("link"), "its own").unwrap();
+    let mut sender = Sender::load(&source, dir.path(), File::open(saved).unwrap()).unwrap();
+    sender
+        .pass(Pass::Last, &mut second, &mut |_| Ok(()))
+        .unwrap();
+    assert!(
+        (4 * BLOCK..5 * BLOCK).contains(&second.len()),
+        "{}",
+        second.len()
+    );
+
+    let apply = |mut changes: &[u8]| Receiver::new(&copy).unwrap().pass(&mut changes);
+    let end = second.len();
+    for cut in (0..end).step_by(9_973).chain((end - 400..end).step_by(20)) {
+        fs::remove_dir_all(&copy).unwrap();
+        fs::create_dir(&copy).unwrap();
+        assert!(apply(&first).unwrap());
+        apply(&second[..cut]).unwrap_err();
+        assert!(apply(&second).unwrap());
+        assert_eq!(listing(&copy), listing(&source), "cut at {cut}");
+    }
+}
