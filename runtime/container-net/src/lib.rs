@@ -7,6 +7,7 @@
 //! overlay           networks of the swarm, and DNS for all networks
 //! net_shim          the process that carries packets and connections
 //! floating          addresses of the swarm that this node has for a while
+//! fence             silences a container whose volume has failed over
 //! firewall          the rules of the host's namespace
 //! kernel            namespaces, netlink, conntrack
 //! ```
@@ -14,6 +15,7 @@
 //! Never: starts or stops a container.
 
 pub mod etc_files;
+pub mod fence;
 mod firewall;
 pub mod floating;
 mod interface;

@@ -9,12 +9,14 @@
 //!                 linger                    closes a connection whose client still sends
 //! in both         seqpacket, reactor        messages with file descriptors
 //!                 log                       writes the logs of tasks
+//!                 lease                     the time until which a task may be heard
 //! ```
 //! Invariant: code that runs in the Wasm shim makes only system calls that its sandbox allows.
 
 pub mod binary;
 pub mod confine;
 pub mod handovers;
+pub mod lease;
 pub mod linger;
 pub mod listener;
 pub mod liveness;

@@ -35,6 +35,7 @@ pub(super) async fn adopt(oci: &Arc<Containers>, exited: &BTreeSet<TaskId>) -> V
     let (mut records, debris) = oci.bundles.scan();
     for (record, _) in &mut records {
         oci.volumes.adopt(record.task, &record.volumes);
+        oci.volumes.adopt_fence(record.task, oci.fence(record));
         let is_standalone = record.boot == oci.boot && standalone::adopt(oci, record);
         // A container on the network of the node has the loopback address.
         let own = record.address.filter(|address| !address.is_loopback());

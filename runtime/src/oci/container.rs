@@ -181,6 +181,7 @@ impl Container {
         let Some(mut record) = self.lock().record.clone() else {
             return Err(Error::Refused("the task is not prepared".into()));
         };
+        (oci.volumes.admit_start(self.task, || oci.fence(&record))).await?;
         let bundle = oci.bundles.path(self.task);
         let shim_slot = self.lock().shim_slot.take();
         let mut shim_slot =

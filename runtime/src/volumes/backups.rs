@@ -7,40 +7,21 @@
 //! Invariant: a snapshot has the files of one moment, as after `kill -9`, or it fails.
 
 use super::disk::{self, Incomplete};
-use super::pause::{Hold, Pause};
+use super::pause::{Freezer, Pause};
 use super::restic::Restic;
 use super::shadow::Shadow;
-use super::{State, Volumes};
-use async_trait::async_trait;
+use super::{State, Volumes, Writers};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
-use wsw_api::TaskId;
 use wsw_api::id::JobId;
+use wsw_api::labels::BACKUP_PAUSE;
 use wsw_api::payload::PayloadData;
 use wsw_api::volume::{Backup, BackupProgress, CopyState, Repository, Snapshot, VolumeClaim, cut};
 use wsw_archive::mirror::Pass;
 
 /// Interval of checks that a backup or restore is still wanted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// Checks for which a backup waits for a task that is starting or exiting.
-const MAX_SETTLE_CHECKS: u32 = 120;
-
-/// Containers of the node.
-#[async_trait]
-pub trait Writers: Send + Sync {
-    /// Runs a shell command in the first of these that is a running task of a service.
-    async fn run(&self, tasks: &[TaskId], command: &str) -> Result<(), String>;
-    /// Returns a container once it is started.
-    async fn started(&self, task: TaskId) -> Option<Box<dyn Writer>>;
-}
-
-/// A container or Wasm task that has a volume mounted.
-#[async_trait]
-pub trait Writer: Send + Sync {
-    /// Prepares it for a pause.
-    async fn hold(&self) -> crate::Result<Hold<'_>>;
-}
 
 /// Volumes that this node is to back up in one pause, by name.
 pub type BackupJob = BTreeMap<String, Backup>;
@@ -108,7 +89,11 @@ impl State {
             images,
             ..
         } = self;
-        images.retain(|name, _| claims.any(name).is_some_and(|it| claims.is_target(it)));
+        images.retain(|name, _| {
+            claims
+                .any(name)
+                .is_some_and(|it| claims.is_target(it) || claims.is_standby(it))
+        });
         backups.secrets.retain(|name, _| claims.needs_secret(name));
     }
 }
@@ -252,44 +237,26 @@ impl Volumes {
             .map(|backup| backup.pause)
             .filter(|pause| *pause > 0)
             .min();
-        let _turn = self.signals.pause.lock().await;
         let _held = Held(self, job);
         self.lock().backups.held.extend(job.keys().cloned());
-        let mut checks = if limit.is_some() {
-            MAX_SETTLE_CHECKS
-        } else {
-            0
-        };
-        let mut users = Vec::new();
-        while checks > 0 {
-            match self.started_users(job, writers).await {
-                Some(started) => (users, checks) = (started, 0),
-                None if checks == 1 => return Err("a container that uses it does not start".into()),
-                None => {
-                    checks -= 1;
-                    tokio::time::sleep(CHECK_INTERVAL).await;
-                }
-            }
-        }
-        let (mut freezers, mut holds) = (Vec::new(), Vec::new());
-        for user in &users {
-            let hold = user.hold().await.map_err(|error| error.to_string())?;
-            freezers.extend(hold.freezer.clone());
-            holds.push(hold);
-        }
         let directory = self.directory.clone();
-        let copy_rest = move || {
-            let pause = limit.filter(|_| !freezers.is_empty());
-            let pause =
-                pause.map(|limit| Pause::begin(&directory, freezers, Duration::from_nanos(limit)));
-            let pause = pause.transpose()?;
-            for shadow in &mut shadows {
-                shadow.update(Pass::Last, &|| pause.as_ref().map_or(Ok(()), Pause::check))?;
-            }
-            pause.map_or(Ok(()), Pause::end).map(|()| shadows)
+        let copy_rest = move |freezers: Vec<Freezer>| {
+            blocking(move || {
+                let limit = limit.filter(|_| !freezers.is_empty());
+                let limit = limit.map(|limit| (Duration::from_nanos(limit), BACKUP_PAUSE));
+                let pause = limit.map(|limit| Pause::begin(&directory, freezers, limit));
+                let pause = pause.transpose()?;
+                for shadow in &mut shadows {
+                    shadow.update(Pass::Last, &|| pause.as_ref().map_or(Ok(()), Pause::check))?;
+                }
+                pause.map_or(Ok(()), Pause::end).map(|()| shadows)
+            })
         };
-        let mut shadows = blocking(copy_rest).await?;
-        drop(holds);
+        let names = Vec::from_iter(job.keys().cloned());
+        let mut shadows = match limit {
+            Some(_) => self.with_freezers(&names, writers, copy_rest).await??,
+            None => copy_rest(Vec::new()).await?,
+        };
         blocking(move || shadows.iter_mut().map(Shadow::finish).collect()).await
     }
 
@@ -311,24 +278,5 @@ impl Volumes {
                 .try_for_each(|shadow| shadow.update(Pass::Live, &check))?;
         }
         Ok(shadows)
-    }
-
-    /// Containers that have a volume of the job mounted; none while one of them is not started.
-    async fn started_users(
-        &self,
-        job: &BackupJob,
-        writers: &dyn Writers,
-    ) -> Option<Vec<Box<dyn Writer>>> {
-        let tasks: BTreeSet<TaskId> = {
-            let state = self.lock();
-            job.keys()
-                .flat_map(|name| state.users.mounted_by(name))
-                .collect()
-        };
-        let mut users = Vec::new();
-        for task in tasks {
-            users.push(writers.started(task).await?);
-        }
-        Some(users)
     }
 }

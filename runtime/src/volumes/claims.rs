@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use wsw_api::NodeId;
+use wsw_api::id::JobId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::{
     AtHome, ClaimState, CopyId, CopyState, MAX_REPORTS, StrayCopy, Survey, VolumeClaim,
@@ -74,6 +75,21 @@ impl Claims {
 
     pub(super) fn is_target(&self, claim: &VolumeClaim) -> bool {
         (claim.moving.as_ref()).is_some_and(|moving| moving.to == self.node)
+    }
+
+    pub(super) fn is_standby(&self, claim: &VolumeClaim) -> bool {
+        claim.replication.node() == Some(self.node)
+    }
+
+    /// Returns the standby whose copy this node is to delete.
+    pub(super) fn dismissal(&self, claim: &VolumeClaim) -> Option<JobId> {
+        let (id, node) = claim.replication.dismissed?;
+        (node == self.node).then_some(id)
+    }
+
+    /// True once a leader has sent them.
+    pub(super) const fn is_known(&self) -> bool {
+        self.table.is_some()
     }
 
     pub(super) fn is_previous_home(&self, claim: &VolumeClaim) -> bool {
@@ -163,6 +179,7 @@ impl Volumes {
         state.drop_credentials();
         self.signals.changed.notify_all();
         self.signals.moves.notify_one();
+        self.signals.standbys.notify_one();
         self.signals.survey.notify_one();
     }
 
@@ -226,12 +243,13 @@ impl Volumes {
             let failed = |error: &Error| tracing::warn!(volume = claim.name, %error, "cannot confirm a volume");
             let found = found.inspect_err(failed).ok().flatten();
             let state = self.lock();
-            // A loss comes first, then the progress of a move, which tasks wait for.
+            // A loss comes first, then leases and the progress of a move, which tasks wait for.
             let (size, change) = match found.and_then(|(claim, found)| claim.report(found)) {
                 Some(report) if matches!(report.found, CopyState::Present { .. }) && claim.state == ClaimState::Confirmed => (Some(report), None),
                 report => (None, report),
             };
-            let mut progress = state.move_report(claim).into_iter().chain(state.backup_report(claim));
+            let work = state.move_report(claim).into_iter().chain(state.backup_report(claim));
+            let mut progress = state.standbys.reports(&claim.name).into_iter().chain(work);
             change.or_else(|| progress.find_map(|found| claim.report(found))).or(size)
         });
         reports.take(MAX_REPORTS).collect()

@@ -122,6 +122,7 @@ impl Volumes {
                     copy: (state.claims.get(&name))
                         .filter(|_| is_damaged)
                         .map(|claim| claim.copy),
+                    armed: None,
                 };
                 let write = if is_damaged { disk::repair } else { disk::make };
                 write(&self.directory, &name, &meta)

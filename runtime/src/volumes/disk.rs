@@ -4,6 +4,7 @@
 //! volume never begins with a dot.
 
 use super::options::Kind;
+use super::standby::Armed;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use wsw_api::id::JobId;
 use wsw_api::mount::volume_name;
 use wsw_api::problem::Warning;
 use wsw_api::time::Time;
@@ -28,6 +30,9 @@ const INCOMING: &str = ".new-.";
 pub(super) const RECEIVED: &str = ".received-";
 const DISCARDED: &str = ".gone-.";
 const OLD: &str = ".old-";
+/// The copies of a standby, and what its home knows of them.
+pub(super) const STANDBY: &str = ".standby-";
+pub(super) const SENT: &str = ".sent-";
 /// Bytes of a volume's name in that of its old copy. The copy of a longer one never expires.
 const MAX_OLD_NAME: usize = 210;
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
@@ -46,6 +51,9 @@ pub(super) struct Meta {
     /// Its identity in the swarm, from its last claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub copy: Option<CopyId>,
+    /// Set while its tasks need a lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub armed: Option<Box<Armed>>,
 }
 
 impl Meta {
@@ -65,6 +73,7 @@ impl Meta {
             labels: [(DAMAGED.to_owned(), META.to_owned())].into(),
             options: BTreeMap::new(),
             copy: None,
+            armed: None,
         }
     }
 }
@@ -81,9 +90,13 @@ pub(super) fn damage(directory: &Path, name: &str) -> Warning {
     )
 }
 
-/// Replaces the metadata of a volume.
+/// Replaces the metadata of a volume, and makes its directory if that is missing.
 pub(super) fn repair(directory: &Path, name: &str, meta: &Meta) -> io::Result<()> {
     fs::create_dir_all(directory.join(name).join(DATA))?;
+    write(directory, name, meta)
+}
+
+pub(super) fn write(directory: &Path, name: &str, meta: &Meta) -> io::Result<()> {
     files::write_synced(
         &directory.join(name).join(META),
         &serde_json::to_vec(meta)?,
@@ -111,7 +124,7 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
             }
             continue;
         }
-        if [REMOVED, RECEIVED, OLD]
+        if [REMOVED, RECEIVED, OLD, STANDBY, SENT]
             .iter()
             .any(|prefix| name.starts_with(prefix))
         {
@@ -167,7 +180,12 @@ pub(super) fn copies(directory: &Path, prefix: &str) -> BTreeSet<CopyId> {
     entries.filter_map(copy).collect()
 }
 
-fn received(directory: &Path, copy: CopyId) -> PathBuf {
+/// Lists the directories of this kind: [`STANDBY`] or [`SENT`].
+pub(super) fn jobs(directory: &Path, prefix: &str) -> Vec<JobId> {
+    (hidden(directory).filter_map(|name| name.strip_prefix(prefix)?.parse().ok())).collect()
+}
+
+pub(super) fn received(directory: &Path, copy: CopyId) -> PathBuf {
     directory.join(format!("{RECEIVED}{}-{}", copy.volume, copy.epoch))
 }
 
@@ -194,9 +212,21 @@ impl Drop for Incomplete {
         };
         // It may have a million files. What remains is deleted at the next start.
         if discard(&directory, &self.0).is_ok() {
-            let _ = std::thread::Builder::new().spawn(move || sweep(&directory));
+            sweep_later(directory);
         }
     }
+}
+
+/// Calls [`sweep`] in a thread of its own.
+pub(super) fn sweep_later(directory: PathBuf) {
+    let _ = std::thread::Builder::new().spawn(move || sweep(&directory));
+}
+
+/// Creates an empty directory that only the daemon reads.
+pub(super) fn make_scratch(directory: &Path) -> io::Result<Incomplete> {
+    let scratch = Incomplete(unique(directory, INCOMING));
+    fs::DirBuilder::new().mode(0o700).create(&scratch.0)?;
+    Ok(scratch)
 }
 
 /// Creates the directory for a further copy of a volume.
@@ -220,13 +250,9 @@ pub(super) fn complete_incoming(
     files::sync_directory(directory)
 }
 
-pub(super) fn is_received(directory: &Path, copy: CopyId) -> bool {
-    received(directory, copy).exists()
-}
-
-/// Makes a received copy the volume of this name.
-pub(super) fn place_received(directory: &Path, copy: CopyId, name: &str) -> io::Result<()> {
-    fs::rename(received(directory, copy), directory.join(name))?;
+/// Makes a copy the volume of this name.
+pub(super) fn place(directory: &Path, copy: &Path, name: &str) -> io::Result<()> {
+    fs::rename(copy, directory.join(name))?;
     files::sync_directory(directory)
 }
 
@@ -251,10 +277,10 @@ pub(super) struct Aside {
     pub stamp: Option<CopyId>,
 }
 
-/// Renames a volume that is not the current copy.
-pub(super) fn set_aside(directory: &Path, name: &str) -> io::Result<()> {
+/// Renames a copy of a volume that is not the current one.
+pub(super) fn set_aside(directory: &Path, copy: &Path, name: &str) -> io::Result<()> {
     let old = aside_path(directory, name);
-    fs::rename(directory.join(name), &old)?;
+    fs::rename(copy, &old)?;
     tracing::info!(volume = name, path = %old.display(), "keeping the old copy of a volume");
     files::sync_directory(directory)
 }
@@ -279,6 +305,7 @@ pub(super) fn exchange(
     if let Some(aside) = &aside {
         let old = serde_json::to_vec(&Meta {
             copy: None,
+            armed: None,
             ..meta.clone()
         })?;
         files::write_synced(&other.join(META), &old, 0o600)?;
@@ -323,10 +350,11 @@ pub(super) fn asides(directory: &Path) -> Vec<Aside> {
 
 /// Measures all copies that are no volumes.
 pub(super) fn own_copies(directory: &Path) -> Vec<OwnCopy> {
-    let kinds = [INCOMING, RECEIVED, DISCARDED, OLD];
+    let kinds = [INCOMING, RECEIVED, DISCARDED, OLD, STANDBY];
     let names = hidden(directory).filter(|name| kinds.iter().any(|kind| name.starts_with(kind)));
     let measure = |name: String| {
-        let path = directory.join(&name).join(DATA);
+        let mut path = directory.join(&name);
+        path.extend((!name.starts_with(STANDBY)).then_some(DATA));
         OwnCopy {
             created: read(directory, &name).map_or_else(|_| crate::clock::now(), |it| it.created),
             bytes: size(&path),
@@ -410,6 +438,7 @@ mod tests {
             labels: [("a".into(), "b".into())].into(),
             options: [("type".into(), "tmpfs".into())].into(),
             copy: None,
+            armed: None,
         };
         for more in ["", r#","colour":1"#] {
             let text = format!(

@@ -24,19 +24,23 @@ mod plugins;
 mod restic;
 mod restore;
 mod shadow;
+mod standby;
 mod strays;
 mod transfer;
 mod usage;
 mod users;
 mod watch;
+mod writers;
 
-pub use backups::{BackupJob, Writer, Writers, snapshots};
+pub use backups::{BackupJob, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
 pub use plugin_api::Endpoint;
 pub use restic::Restic;
+pub use standby::{Duty, Fence, Refusal};
 pub use usage::own_name;
 pub use watch::{Change, Watch};
+pub use writers::{Writer, Writers};
 
 use claims::Claims;
 use disk::Meta;
@@ -72,12 +76,15 @@ struct State {
     claims: Claims,
     calls: external::Calls,
     sending: moves::Sending,
-    /// Images for the volumes that are moving to this node.
+    /// Images for the volumes that are moving to this node, or whose standby it is.
     images: BTreeMap<String, Vec<WantedImage>>,
     /// Volumes of which a copy may be set aside. For others the directory need not be searched.
     aside: BTreeSet<VolumeId>,
     superseded: own_copies::Superseded,
     backups: backups::Backups,
+    standbys: standby::Standbys,
+    /// Volumes whose users are being paused.
+    paused: Vec<String>,
     plugins: plugins::Plugins,
     /// Number of volumes that were removed.
     removals: u64,
@@ -94,6 +101,12 @@ struct Signals {
     backups: Semaphore,
     /// Held for a pause: two could share a Wasm shim.
     pause: tokio::sync::Mutex<()>,
+    /// A claim or a lease has changed.
+    standbys: Notify,
+    /// A standby has confirmed something, or the terms of a volume may have changed.
+    replicated: Notify,
+    /// Held while a fence is set, so that older terms never replace newer ones.
+    fencing: Mutex<()>,
 }
 
 impl State {
@@ -120,7 +133,10 @@ impl Volumes {
         pause::resume(&directory);
         let found = disk::scan(&directory)
             .map_err(|e| Error::io(format_args!("read {}", directory.display()), &e))?;
-        let mut state = State::default();
+        let mut state = State {
+            standbys: standby::Standbys::open(&directory),
+            ..State::default()
+        };
         state.claims.removed = disk::copies(&directory, disk::REMOVED);
         let old = disk::asides(&directory).into_iter();
         state.aside = old.filter_map(|old| Some(old.stamp?.volume)).collect();
@@ -139,6 +155,9 @@ impl Volumes {
                 moves: Notify::new(),
                 backups: Semaphore::new(MAX_BACKUPS),
                 pause: tokio::sync::Mutex::new(()),
+                standbys: Notify::new(),
+                replicated: Notify::new(),
+                fencing: Mutex::new(()),
             }),
             watch: Arc::default(),
         })

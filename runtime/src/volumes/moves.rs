@@ -16,6 +16,7 @@ use super::{Change, State, Volumes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use wsw_api::id::JobId;
@@ -47,6 +48,8 @@ pub struct Outgoing {
     pub users: Vec<TaskId>,
     /// Repository and snapshot of a restore.
     pub restore: Option<(Repository, String)>,
+    /// Set if the target is this standby.
+    pub standby: Option<JobId>,
 }
 
 /// Progress of the moves that this daemon process has begun to send, by volume.
@@ -157,6 +160,7 @@ impl Volumes {
                         to: moving.to,
                         users,
                         restore: moving.restore.clone(),
+                        standby: moving.standby,
                     });
                     MoveProgress::Sending(0)
                 }
@@ -293,6 +297,7 @@ impl Volumes {
             labels: offer.labels,
             options: BTreeMap::new(),
             copy: Some(copy),
+            armed: None,
         };
         self.complete(&offer.name, offer.id, &incoming, &meta, copy)?;
         accept()
@@ -334,16 +339,20 @@ impl Volumes {
         let name = &claim.name;
         // `volume claim` after a failed move gives a volume the stamp that the move's copy has.
         let is_here = (state.volumes.get(name)).is_some_and(|meta| meta.copy == Some(claim.copy));
-        if is_here || !disk::is_received(&self.directory, claim.copy) {
-            return Ok(());
+        let place = |state: &mut State, copy: PathBuf| {
+            if state.volumes.contains_key(name) {
+                self.set_aside(state, name)?;
+            }
+            disk::place(&self.directory, &copy, name)
+                .map_err(|e| Error::io(format_args!("complete the move of volume {name}"), &e))?;
+            self.report(state, name, Change::Created);
+            Ok(())
+        };
+        match disk::received(&self.directory, claim.copy) {
+            _ if is_here => Ok(()),
+            received if received.exists() => place(state, received),
+            _ => self.take_over(state, claim, place),
         }
-        if state.volumes.contains_key(name) {
-            self.set_aside(state, name)?;
-        }
-        disk::place_received(&self.directory, claim.copy, name)
-            .map_err(|e| Error::io(format_args!("complete the move of volume {name}"), &e))?;
-        self.report(state, name, Change::Created);
-        Ok(())
     }
 
     /// Sets this node's copy aside if it is the one that has moved away.
@@ -356,7 +365,8 @@ impl Volumes {
     }
 
     fn set_aside(&self, state: &mut State, name: &str) -> Result<()> {
-        disk::set_aside(&self.directory, name)
+        state.abandon(name);
+        disk::set_aside(&self.directory, &self.directory.join(name), name)
             .map_err(|e| Error::io(format_args!("set volume {name} aside"), &e))?;
         self.report(state, name, Change::Removed);
         let stamp = state.volumes.remove(name).and_then(|meta| meta.copy);

@@ -89,7 +89,8 @@ pub struct Hold<'a> {
 pub(super) struct Pause {
     freezers: Vec<Freezer>,
     directory: PathBuf,
-    limit: Duration,
+    /// With the label that sets it.
+    limit: (Duration, &'static str),
     end: Instant,
     watchdog: Child,
 }
@@ -99,14 +100,14 @@ impl Pause {
     pub(super) fn begin(
         directory: &Path,
         freezers: Vec<Freezer>,
-        limit: Duration,
+        limit: (Duration, &'static str),
     ) -> io::Result<Self> {
         files::write_unsynced(&directory.join(RECORD), &serde_json::to_vec(&freezers)?)?;
         let mut command = Command::new("/proc/self/exe");
         command
             .arg(SUBCOMMAND)
             .arg(directory)
-            .arg(limit.as_millis().to_string());
+            .arg(limit.0.as_millis().to_string());
         // A signal for the daemon's process group is not meant for it.
         std::os::unix::process::CommandExt::process_group(&mut command, 0);
         let mut watchdog = command
@@ -122,7 +123,7 @@ impl Pause {
             freezers,
             directory: directory.to_owned(),
             limit,
-            end: Instant::now() + limit,
+            end: Instant::now() + limit.0,
             watchdog,
         };
         started.transpose()?;
@@ -145,11 +146,10 @@ impl Pause {
     }
 
     fn too_long(&self) -> io::Error {
-        io::Error::other(format!(
-            "the tasks would be paused for more than {:?}; raise the label {}",
-            self.limit,
-            wsw_api::labels::BACKUP_PAUSE
-        ))
+        let (limit, label) = self.limit;
+        let why =
+            format!("the tasks would be paused for more than {limit:?}; raise the label {label}");
+        io::Error::new(io::ErrorKind::TimedOut, why)
     }
 
     /// Fails after the limit.

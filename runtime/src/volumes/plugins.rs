@@ -161,6 +161,7 @@ impl Volumes {
             labels: BTreeMap::new(),
             options: [(PLUGIN.to_owned(), driver.to_owned())].into(),
             copy: None,
+            armed: None,
         };
         if disk::make(&self.directory, &name, &meta).is_ok() {
             state.volumes.insert(name, meta);

@@ -58,6 +58,7 @@ impl Volumes {
                 labels: old.map(|old| old.labels).unwrap_or_default(),
                 options: BTreeMap::new(),
                 copy: Some(copy),
+                armed: None,
             };
             this.complete(&moving.name, moving.id, &incoming, &meta, copy)?;
             this.report_move(&moving, MoveProgress::Transferred);

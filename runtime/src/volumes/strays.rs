@@ -40,16 +40,16 @@ impl Volumes {
         }
         let is_own = |old: &Aside| old.stamp.is_some_and(|it| it.volume == claim.copy.volume);
         let all = (state.aside.contains(&claim.copy.volume)).then(|| disk::asides(&self.directory));
-        let old = all
-            .into_iter()
-            .flatten()
-            .filter(is_own)
-            .max_by_key(|old| old.stamp);
-        let step = claim.at_home(OnDisk::Nothing, old.as_ref().and_then(|old| old.stamp));
+        let own = Vec::from_iter(all.into_iter().flatten().filter(is_own));
+        let old = own.iter().max_by_key(|old| old.stamp);
+        let step = claim.at_home(OnDisk::Nothing, old.and_then(|old| old.stamp));
+        // The copy of a standby is newer than all that were set aside before it.
+        let is_of_standby = |old: &&Aside| old.stamp.is_some_and(|it| it.epoch == 0);
+        let old = own.last().filter(is_of_standby).or(old);
         let Some(old) = old.filter(|_| step == AtHome::Reinstate) else {
             return Ok(step);
         };
-        disk::reinstate(&self.directory, &old, name)
+        disk::reinstate(&self.directory, old, name)
             .map_err(|e| Error::io(format_args!("put the old copy of volume {name} back"), &e))?;
         self.reload(state, name);
         self.report(state, name, Change::Created);

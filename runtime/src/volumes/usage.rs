@@ -157,6 +157,7 @@ impl Volumes {
         let (removed, unmounted) = {
             let mut state = self.lock();
             let (volumes, removed) = state.users.unmount(task);
+            state.forget_fence(task);
             self.signals.changed.notify_all();
             let mut unmounted = Ok(());
             for name in volumes {

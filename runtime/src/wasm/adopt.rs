@@ -44,7 +44,11 @@ pub(super) async fn adopt(wasm: &Wasm) -> Vec<AdoptedTask> {
 }
 
 async fn one(wasm: &Wasm, record: Record, report: Option<ExitReport>) -> Option<AdoptedTask> {
-    wasm.volumes.adopt(record.task, &record.volumes);
+    if !record.volumes.is_empty() {
+        wasm.volumes.adopt(record.task, &record.volumes);
+        let fence = wasm.bundles.fence(record.shim, record.task, record.service);
+        wasm.volumes.adopt_fence(record.task, fence);
+    }
     let lease = if record.boot == wasm.boot {
         let lease = wasm.pool.resume(record.shim, record.service, record.memory);
         lease.map(|lease| wasm.serve_guests(lease, &record))

@@ -4,6 +4,7 @@
 //! ```text
 //! x/<shim>/<task id>/config.json   OCI runtime spec     record.json   ours; written before `Create`, removed after `Delete`
 //!                    exit.json     exit report          m/<i>/        the task's mounts
+//!                    lease         the time until which it may run, if it has volumes
 //!                    stdin, stdout, stderr   FIFOs of the shims' user, if the task's input is open
 //! ```
 //!
@@ -16,15 +17,18 @@
 
 use crate::batch::Batch;
 use crate::mounts::Mounts;
+use crate::volumes::Fence;
 use serde::{Deserialize, Serialize};
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
-use wsw_api::shim::{EXIT_REPORT, ExitReport};
+use wsw_api::shim::{EXIT_REPORT, ExitReport, LEASE};
+use wsw_api::standalone::Owner;
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
+use wsw_shim_common::lease::Terms;
 use wsw_shim_common::users::User;
 
 const RECORD: &str = "record.json";
@@ -85,15 +89,27 @@ impl Bundles {
         self.directory.join(shim.to_string()).join(task.to_string())
     }
 
+    /// Means to silence a task with volumes.
+    pub(crate) fn fence(&self, shim: u32, task: TaskId, service: ServiceId) -> Fence {
+        let file = self.path(shim, task).join(LEASE);
+        match Owner::of(task, service) {
+            Owner::Standalone => Fence::Needless,
+            _ if file.exists() => Fence::Lease(file),
+            _ => Fence::Impossible(
+                "an earlier version has started a task that uses it; replace that with `wsw service update --force`",
+            ),
+        }
+    }
+
     /// Writes a bundle. Replaces the leftover of an interrupted attempt.
     pub(crate) async fn write(&self, record: Record, config: Vec<u8>) -> Result<()> {
         let path = self.path(record.shim, record.task);
-        let user = self.user;
+        let (user, has_volumes) = (self.user, !record.volumes.is_empty());
         let shown = path.display().to_string();
         let record = serde_json::to_vec(&record)
             .map_err(|error| Error::Invalid(format!("record: {error}")))?;
         self.work
-            .run(move || make(&path, &config, &record, user))
+            .run(move || make(&path, (&config, &record), user, has_volumes))
             .await?
             .map_err(|e| Error::io(format_args!("write bundle {shown}"), &e))
     }
@@ -137,7 +153,12 @@ impl Bundles {
     }
 }
 
-fn make(path: &Path, config: &[u8], record: &[u8], user: Option<User>) -> std::io::Result<()> {
+fn make(
+    path: &Path,
+    (config, record): (&[u8], &[u8]),
+    user: Option<User>,
+    has_volumes: bool,
+) -> std::io::Result<()> {
     // Other users are kept out by the parent directory.
     let create = || fs::DirBuilder::new().mode(0o755).create(path);
     match create() {
@@ -155,6 +176,9 @@ fn make(path: &Path, config: &[u8], record: &[u8], user: Option<User>) -> std::i
             .open(path.join(name))
     };
     create(CONFIG, 0o644)?.write_all(config)?;
+    if has_volumes {
+        Terms::OPEN.write(&create(LEASE, 0o644)?)?;
+    }
     if let Some(user) = user {
         std::os::unix::fs::fchown(create(EXIT_REPORT, 0o600)?, Some(user.uid), Some(user.gid))?;
     }

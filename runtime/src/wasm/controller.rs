@@ -44,6 +44,8 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time until the other nodes know that the task does not serve its networks any more. New
 /// connections may arrive until then.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(500);
+/// Pause between the probes of a task whose lease is over.
+const SILENCE_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct TaskController {
     wasm: Weak<Wasm>,
@@ -314,11 +316,14 @@ impl Controller for TaskController {
         if let Some(pid) = self.pid() {
             return Ok(ProcessStart { pid, at: now() });
         }
-        self.wasm()?.volumes.begin(self.task);
-        let at = now();
+        let wasm = self.wasm()?;
         let shim = self
             .shim()
             .ok_or_else(|| Error::Refused("the task is not prepared".into()))?;
+        let fence = || wasm.bundles.fence(shim.number, self.task, self.service);
+        wasm.volumes.admit_start(self.task, fence).await?;
+        wasm.volumes.begin(self.task);
+        let at = now();
         let id = self.task.to_string();
         let pid = match shim.start(&id).await {
             // The answer of a previous attempt was lost.
@@ -330,7 +335,7 @@ impl Controller for TaskController {
         };
         self.lock().pid = Some(pid);
         if self.lock().health.as_ref().is_none_or(|it| !it.is_gate) {
-            self.accept_connections(&*self.wasm()?);
+            self.accept_connections(&wasm);
         }
         Ok(ProcessStart { pid, at })
     }
@@ -351,8 +356,18 @@ impl Controller for TaskController {
 
     async fn probe(&self) -> Option<Result<String, String>> {
         let check = self.lock().health.clone()?;
-        let output = self.probe_once(&check).await;
-        Some(output.map_err(|error| error.to_string()))
+        // A task without a lease answers nobody, and is none the worse for it.
+        let is_silenced = || {
+            self.wasm()
+                .is_ok_and(|wasm| wasm.volumes.is_silenced(self.task))
+        };
+        loop {
+            let (was_silenced, output) = (is_silenced(), self.probe_once(&check).await);
+            if output.is_ok() || !(was_silenced || is_silenced()) {
+                return Some(output.map_err(|error| error.to_string()));
+            }
+            tokio::time::sleep(SILENCE_INTERVAL).await;
+        }
     }
 
     async fn wait(&self) -> Result<Exit> {

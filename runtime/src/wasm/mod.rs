@@ -94,8 +94,9 @@ impl Wasm {
             name,
             stores: self.swarm_stores.clone(),
         });
-        if record.in_networks || store.is_some() {
-            lease.serve_guests(record.task, store)
+        let volumes = (!record.volumes.is_empty()).then(|| self.volumes.clone());
+        if record.in_networks || store.is_some() || volumes.is_some() {
+            lease.serve_guests(record.task, shim::Storage { store, volumes })
         } else {
             lease
         }

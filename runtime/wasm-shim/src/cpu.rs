@@ -46,6 +46,8 @@ pub struct TaskCpu {
     /// Number of guests that exist.
     guests: AtomicUsize,
     gone: Notify,
+    /// The guests pause without it, too.
+    pub lease: crate::lease::Lease,
 }
 
 impl TaskCpu {

@@ -38,6 +38,7 @@ mod guest;
 mod handover;
 mod held;
 mod interfaces;
+mod lease;
 mod limits;
 mod linker;
 mod log_files;

@@ -137,6 +137,7 @@ pub struct NewTask {
     pub spec: TaskSpec,
     pub input: Option<Input>,
     pub log: PathBuf,
+    pub lease: crate::lease::Lease,
 }
 
 impl Task {
@@ -157,13 +158,15 @@ impl Task {
             quota.clone(),
             activity.clone(),
         );
+        let mut cpu = TaskCpu::new(new.spec.cpu);
+        cpu.lease = new.lease;
         Self {
             id: new.id,
             bundle: new.bundle,
             stdout: new.stdout,
             stderr: new.stderr,
             memory: Arc::new(TaskMemory::new(new.spec.memory)),
-            cpu: Arc::new(TaskCpu::new(new.spec.cpu)),
+            cpu: Arc::new(cpu),
             activity,
             files: TaskFiles::new(quota.clone(), sink.clone()),
             quota,

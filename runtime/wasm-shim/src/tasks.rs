@@ -167,6 +167,10 @@ impl Tasks {
             field: "stdin",
             reason: error.to_string(),
         })?;
+        let lease = crate::lease::Lease::open(&create.bundle).map_err(|error| Error::Invalid {
+            field: "lease",
+            reason: error.to_string(),
+        })?;
         let CreateTask {
             id,
             bundle,
@@ -176,6 +180,7 @@ impl Tasks {
         let task = Arc::new(Task::new(
             NewTask {
                 capacity_permit,
+                lease,
                 id,
                 bundle,
                 stdout,

@@ -59,7 +59,6 @@ impl TaskController {
             let requirements =
                 requirements::for_task(request, &labels, image.wasm_kind, !opened.is_empty());
             let lease = wasm.pool.take_with(requirements, opened).await?;
-            let lease = wasm.serve_guests(lease, &record);
             let number = lease.shim.number;
             let path = wasm.bundles.path(number, self.task);
             let config = spec::runtime_spec(
@@ -76,6 +75,7 @@ impl TaskController {
                 volumes: wasm.mounts.volumes_of(self.task),
                 ..record.clone()
             };
+            let lease = wasm.serve_guests(lease, &record);
             // Leftovers of an interrupted attempt.
             Mounts::clear(&path)?;
             self.lock().shim = Some(number);

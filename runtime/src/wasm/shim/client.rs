@@ -163,11 +163,11 @@ impl Shim {
     }
 
     /// Answers requests for a task until the result is dropped.
-    pub(crate) fn serve_guests(&self, task: TaskId, store: Option<super::SwarmStore>) -> Admission {
+    pub(crate) fn serve_guests(&self, task: TaskId, storage: super::Storage) -> Admission {
         if let Err(error) = self.guests.serve(&self.paths.handover()) {
             tracing::warn!(shim = self.number, %error, "its tasks reach neither overlay networks nor stores of the swarm");
         }
-        self.guests.admit(task, store)
+        self.guests.admit(task, storage)
     }
 
     pub(crate) fn life(&self) -> &Arc<ExitWatch> {

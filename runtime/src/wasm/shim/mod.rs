@@ -25,7 +25,7 @@ pub(crate) use check::check;
 pub(crate) use client::Shim;
 pub(crate) use guests::SharedDialer;
 pub use guests::SwarmStores;
-pub(crate) use guests::{SharedStores, SwarmStore};
+pub(crate) use guests::{SharedStores, Storage, SwarmStore};
 pub(crate) use pool::{Group, Lease, Pool, Requirements, Settings};
 pub(crate) use process::HOMES;
 pub(crate) use record::engines;

@@ -1,6 +1,7 @@
 //! Spin's `sqlite`, on the databases in the task's volume.
 //!
-//! Invariant: calls count as the task's file calls, and a connection as an open file.
+//! Invariants: calls count as the task's file calls, and a connection as an open file. With a failover that may
+//! lose nothing, no call returns before the standby has the commits that it has made or read.
 
 use super::define::{Interface, get, push, stream_table};
 use crate::{
@@ -66,6 +67,10 @@ async fn call<T: Send + 'static>(
     let (cpu, gone) = (task.cpu.clone(), CancellationToken::new());
     let _interrupt = gone.clone().drop_guard();
     let done = task.files.run(move || work(&Caller { cpu, gone })).await;
+    // Also after a read: any task may have made the commit that it has seen.
+    while task.cpu.lease.terms().is_synchronous && !task.net.replicate().await {
+        tokio::time::sleep(crate::lease::RENEWAL_INTERVAL).await;
+    }
     done.unwrap_or_else(|error| Err(error.into()))
         .map_err(|error| {
             let code = error

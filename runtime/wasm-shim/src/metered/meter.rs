@@ -156,14 +156,14 @@ impl Drop for GuestCount {
     }
 }
 
-/// Pause of a guest whose task has no tokens.
+/// Pause of a guest whose task has no tokens, or no lease.
 #[derive(Default)]
 pub(super) struct Pause(Option<Pin<Box<Sleep>>>);
 
 impl Pause {
     /// Pending while the task may not run; wakes the guest afterwards.
     pub(super) fn poll(&mut self, cpu: &TaskCpu, cx: &mut Context<'_>) -> Poll<()> {
-        if !cpu.is_limited() {
+        if !cpu.is_limited() && !cpu.lease.is_over() {
             return Poll::Ready(());
         }
         loop {
@@ -171,7 +171,11 @@ impl Pause {
                 ready!(pause.as_mut().poll(cx));
                 self.0 = None;
             }
-            match cpu.pause(since_start(Instant::now())) {
+            let unleased = cpu
+                .lease
+                .is_over()
+                .then_some(crate::lease::RENEWAL_INTERVAL);
+            match unleased.or_else(|| cpu.pause(since_start(Instant::now()))) {
                 Some(pause) => self.0 = Some(Box::pin(sleep(pause))),
                 None => return Poll::Ready(()),
             }

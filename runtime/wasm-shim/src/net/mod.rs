@@ -189,6 +189,18 @@ impl TaskNet {
         })
     }
 
+    /// Asks the daemon to send the task's commits to the standby. False if that is not confirmed yet.
+    #[cfg(feature = "databases")]
+    pub async fn replicate(&self) -> bool {
+        use wsw_api::shim::{GuestCall, GuestResult};
+        let Some(task) = self.task else { return false };
+        self.shared
+            .daemon
+            .ask(task, GuestCall::Replicate, None)
+            .await
+            == Some(GuestResult::Replicated)
+    }
+
     /// Reserves one socket.
     pub fn socket(&self) -> Option<Permit> {
         self.quota.socket().ok()

@@ -319,7 +319,7 @@ fn answer_requests(channel: OwnedFd, net: Arc<TaskNet>) {
                 });
                 GuestResult::Connected
             }
-            GuestCall::Connect { .. } | GuestCall::KeyValue => GuestResult::Refused,
+            _ => GuestResult::Refused,
         };
         net.shared.daemon.answer(request.seq, result);
     }

@@ -226,8 +226,15 @@ async fn respond(
         Some(application) => routing::route_of_client(&application.manifest, &mut request, origin),
         None => Ok(0),
     };
-    match component {
-        Ok(component) => request::serve(in_flight, component, request, busy).await,
-        Err(response) => Ok(response.map(|text| ResponseBody::text(text, busy))),
+    let replica = in_flight.replica().clone();
+    let response = match component {
+        Ok(component) => request::serve(in_flight, component, request, busy).await?,
+        Err(response) => response.map(|text| ResponseBody::text(text, busy)),
+    };
+    // The guest's last slice may have outlasted the lease.
+    tokio::select! {
+        biased;
+        () = replica.task.cpu.lease.held() => Ok(response),
+        () = replica.cut.cancelled() => Err(TaskKilled),
     }
 }

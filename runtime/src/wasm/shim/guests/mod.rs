@@ -33,10 +33,18 @@ const TABLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// The worker's [`ServiceDialer`], shared by all shims; none until it knows the networks.
 pub(crate) type SharedDialer = watch::Sender<Option<Arc<dyn ServiceDialer>>>;
 
+/// What a task may ask for beside its networks.
+#[derive(Clone, Default)]
+pub(crate) struct Storage {
+    pub store: Option<SwarmStore>,
+    /// Set if it has volumes.
+    pub volumes: Option<crate::volumes::Volumes>,
+}
+
 /// See the module's documentation.
 pub(crate) struct Guests {
     dialer: SharedDialer,
-    tasks: Mutex<BTreeMap<TaskId, Option<SwarmStore>>>,
+    tasks: Mutex<BTreeMap<TaskId, Storage>>,
     running: Arc<Semaphore>,
     /// Gone when the shim has closed it.
     channel: Mutex<Weak<Channel>>,
@@ -71,13 +79,13 @@ impl Guests {
         Ok(())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Option<SwarmStore>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskId, Storage>> {
         self.tasks.lock()
     }
 
     /// Accepts requests for a task until the admission is dropped.
-    pub(crate) fn admit(self: &Arc<Self>, task: TaskId, store: Option<SwarmStore>) -> Admission {
-        self.lock().insert(task, store);
+    pub(crate) fn admit(self: &Arc<Self>, task: TaskId, storage: Storage) -> Admission {
+        self.lock().insert(task, storage);
         Admission {
             guests: self.clone(),
             task,
@@ -96,10 +104,16 @@ impl Guests {
         connection: Option<OwnedFd>,
     ) -> GuestResult {
         let GuestRequest { task, call, .. } = request;
-        let Some(store) = self.lock().get(&task).cloned() else {
+        let Some(Storage { store, volumes }) = self.lock().get(&task).cloned() else {
             tracing::warn!(%task, "request for a task of another shim refused");
             return GuestResult::Refused;
         };
+        if call == GuestCall::Replicate {
+            return match volumes {
+                Some(volumes) if volumes.replicate(task).await => GuestResult::Replicated,
+                _ => GuestResult::Busy,
+            };
+        }
         if call == GuestCall::KeyValue {
             let Some((store, file)) = store.zip(connection) else {
                 return GuestResult::Refused;

@@ -19,13 +19,13 @@ pub(crate) struct Lease {
 }
 
 impl Lease {
-    /// Lets the task's guests use its overlay networks, and its store of the swarm.
+    /// Lets the task's guests use its overlay networks, and its storage.
     pub(crate) fn serve_guests(
         mut self,
         task: TaskId,
-        store: Option<crate::wasm::shim::SwarmStore>,
+        storage: crate::wasm::shim::Storage,
     ) -> Self {
-        self.admission = Some(self.shim.serve_guests(task, store));
+        self.admission = Some(self.shim.serve_guests(task, storage));
         self
     }
 

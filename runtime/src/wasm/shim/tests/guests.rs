@@ -80,8 +80,8 @@ async fn guests_reach_only_their_own_tasks_networks() {
     rustix::net::listen(&listener, 1).unwrap();
     let dialer = SharedDialer::default();
     let guests = Guests::new(dialer.clone());
-    let _admission = guests.admit(task(1), None);
-    drop(guests.admit(task(2), None));
+    let _admission = guests.admit(task(1), Default::default());
+    drop(guests.admit(task(2), Default::default()));
     guests.serve(&path).unwrap();
     let shim = tokio::task::spawn_blocking(move || {
         let channel = rustix::net::accept(&listener).unwrap();

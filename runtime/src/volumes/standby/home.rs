@@ -1,0 +1,451 @@
+//! The home's side of a lease: its promise, the terms of its volumes, and its requests to the leader.
+//!
+//! Invariants: a promise is on disk before any fence is set for it, and until all of them are open again. The
+//! home asks for protection only while all fences stand.
+
+use super::super::disk::{self, Meta};
+use super::super::{State, Volumes};
+use super::{Armed, Refusal, snapshots};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use wsw_api::id::JobId;
+use wsw_api::time::{Nanos, SECOND};
+use wsw_api::volume::lease::{Health, LEASE_MARGIN, Lease, Phase, Request, Step};
+use wsw_api::volume::{CopyState, Standby, StandbyProgress};
+use wsw_api::{TaskId, Time};
+use wsw_shim_common::lease::{self, Terms};
+
+/// Pause before a home asks for protection again, after a fence has failed or commits have had to wait.
+const REARM_DELAY: Nanos = 30 * SECOND;
+/// A standby is behind when its snapshot is older than this many intervals, and [`BEHIND_DELAY`].
+const BEHIND_INTERVALS: u64 = 3;
+const BEHIND_DELAY: Nanos = 30 * SECOND;
+/// Least time between two reasons of one state: each is a write to the Raft log.
+const REASON_INTERVAL: Nanos = 30 * SECOND;
+/// Wait of a daemon that stops for the end of the protection.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Wait of a call for its commits. The shim repeats it.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// What the home knows about one standby.
+pub(super) struct Shipping {
+    pub standby: Standby,
+    pub lease: Lease,
+    /// Reason why the last request for a lease was not granted.
+    refusal: Option<String>,
+    /// A fence has failed or commits have stalled, at this time.
+    setback: Option<(Time, String)>,
+    /// The standby is being promoted, and is to get what tasks wrote until their fences closed.
+    is_revoked: bool,
+    /// Number of the connection that sends; 0 before the first.
+    pub session: u64,
+    pub is_connected: bool,
+    /// Reason why the last attempt has failed, and the number of such failures.
+    pub error: Option<String>,
+    pub failures: u64,
+    /// No snapshot is taken before, unless one is asked for: pauses have a budget.
+    pub earliest: Time,
+    /// Its pauses read the files.
+    pub copies_in_pause: bool,
+    /// Number of methods for snapshots that have turned out not to suit its files.
+    pub unsuited_methods: u8,
+    /// Last tickets: of any request, of one for a snapshot, of one that was tried, and of those that the
+    /// standby has confirmed.
+    pub asked: u64,
+    pub snapshot_asked: u64,
+    pub snapshot_tried: u64,
+    pub done: u64,
+    /// Time since which a ticket waits.
+    pub waiting_since: Option<Time>,
+    /// Ticket for the commits that were made before the fences stood.
+    first_ticket: Option<u64>,
+    begun: Time,
+    reported: Option<(Time, StandbyProgress)>,
+}
+
+impl Shipping {
+    fn new(standby: Standby, now: Time) -> Self {
+        Self {
+            standby,
+            lease: Lease::default(),
+            refusal: None,
+            setback: None,
+            is_revoked: false,
+            session: 0,
+            is_connected: false,
+            error: None,
+            failures: 0,
+            earliest: now,
+            copies_in_pause: false,
+            asked: 0,
+            snapshot_asked: 0,
+            snapshot_tried: 0,
+            unsuited_methods: 0,
+            done: 0,
+            waiting_since: None,
+            first_ticket: None,
+            begun: now,
+            reported: None,
+        }
+    }
+
+    fn health(&self, window: Nanos, now: Time) -> Health {
+        match self.lease.health(window, now) {
+            _ if self.setback.is_some() => Health::Ending,
+            health if self.error.is_some() => health.min(Health::Sound),
+            health => health,
+        }
+    }
+
+    fn too_slow(&self) -> String {
+        let advice = match self.copies_in_pause {
+            true => "; on Btrfs or XFS they need no copy during the pause",
+            false => "",
+        };
+        format!("its snapshots take too long{advice}")
+    }
+
+    /// Returns the state of the standby's copy; none if this process does not know it yet.
+    fn progress(&self, unfenceable: Option<&str>, now: Time) -> Option<StandbyProgress> {
+        let limit =
+            (self.standby.interval.saturating_mul(BEHIND_INTERVALS)).saturating_add(BEHIND_DELAY);
+        let behind = match (&self.error, self.lease.snapshot) {
+            (Some(error), _) => Some(error.clone()),
+            (None, None) if self.is_connected || now.since(self.begun) < BEHIND_DELAY => {
+                return None;
+            }
+            (None, None) => Some("it does not connect to the home".to_owned()),
+            (None, Some(last)) => (now.since(last) > limit).then(|| self.too_slow()),
+        };
+        let unfenced = |window| {
+            let setback = self.setback.as_ref().map(|(_, why)| why.as_str());
+            let is_late =
+                self.lease.requested.is_some() && self.lease.health(window, now) != Health::Steady;
+            let why = unfenceable.or(setback).or(self.refusal.as_deref());
+            why.map(str::to_owned)
+                .or_else(|| is_late.then(|| self.too_slow()))
+        };
+        Some(match (behind, self.standby.window.and_then(unfenced)) {
+            (Some(why), _) => StandbyProgress::Behind(why),
+            (None, Some(why)) => StandbyProgress::Unfenced(why),
+            (None, None) => StandbyProgress::Current,
+        })
+    }
+
+    fn report(&mut self, unfenceable: Option<&str>, now: Time) -> Option<StandbyProgress> {
+        let new = self.progress(unfenceable, now)?;
+        let holds = |(at, old): &(Time, StandbyProgress)| {
+            let is_same_state = std::mem::discriminant(old) == std::mem::discriminant(&new);
+            *old == new || (is_same_state && now.since(*at) < REASON_INTERVAL)
+        };
+        if !self.reported.as_ref().is_some_and(holds) {
+            self.reported = Some((now, new));
+        }
+        self.reported.clone().map(|(_, progress)| progress)
+    }
+}
+
+impl State {
+    fn armed(&self, name: &str) -> Option<&Armed> {
+        self.volumes.get(name)?.armed.as_deref()
+    }
+
+    /// Returns the standby of a volume whose home is this node. A promise outlasts the claim's.
+    fn standby_of(&self, name: &str) -> Option<Standby> {
+        let claimed = (self.claims.get(name)).and_then(|it| it.replication.standby.clone());
+        match self.armed(name) {
+            Some(Armed { standby, .. })
+                if claimed.as_ref().is_none_or(|it| it.id != standby.id) =>
+            {
+                Some(standby.clone())
+            }
+            _ => claimed,
+        }
+    }
+
+    /// Asks for a snapshot, or for the commits so far. Returns the ticket.
+    pub(super) fn ask_standby(&mut self, id: JobId, is_snapshot: bool) -> Option<u64> {
+        let own = self.standbys.shipping.get_mut(&id)?;
+        self.standbys.tickets += 1;
+        own.asked = self.standbys.tickets;
+        if is_snapshot {
+            own.snapshot_asked = own.asked;
+        }
+        own.waiting_since.get_or_insert_with(lease::now);
+        Some(own.asked)
+    }
+
+    /// Returns the volumes that this node replicates, or has made a promise for.
+    fn homed(&self) -> BTreeSet<String> {
+        let claims = self.claims.all().into_iter();
+        let own = claims
+            .filter(|it| it.replication.standby.is_some() && self.claims.get(&it.name).is_some());
+        let armed = self.volumes.iter().filter(|(_, it)| it.armed.is_some());
+        (own.map(|it| it.name.clone()))
+            .chain(armed.map(|(name, _)| name.clone()))
+            .collect()
+    }
+
+    fn home_step(&self, name: &str, now: Time) -> Step {
+        let (Some(claim), armed) = (self.claims.get(name), self.armed(name)) else {
+            return Step::Wait;
+        };
+        let standby = armed
+            .map(|it| &it.standby)
+            .or(claim.replication.standby.as_ref());
+        let is_fit = !self.standbys.is_stopping
+            && self.unfenceable(name).is_none()
+            && (self.volumes.get(name)).is_some_and(|it| it.copy == Some(claim.copy));
+        let health = |standby: &Standby| {
+            Some(
+                self.standbys
+                    .shipping
+                    .get(&standby.id)?
+                    .health(standby.window?, now),
+            )
+        };
+        let health = standby.filter(|_| is_fit).and_then(health);
+        (claim.replication.protection)
+            .at_home(armed.map(|it| it.round), health.unwrap_or(Health::Ending))
+    }
+
+    /// Returns the terms that a volume has by its promise; none if it needs no fence.
+    fn promised_terms(&self, name: &str) -> Option<Terms> {
+        let Some(Armed { standby, .. }) = self.armed(name) else {
+            // Its metadata is damaged or gone.
+            let phase = self.claims.get(name)?.replication.protection.phase;
+            return (phase != Phase::Unprotected).then_some(Terms::CLOSED);
+        };
+        let terms = |window| {
+            Some(Terms {
+                until: self.standbys.shipping.get(&standby.id)?.lease.end(window)?,
+                is_synchronous: window == 0,
+            })
+        };
+        Some(standby.window.and_then(terms).unwrap_or(Terms::CLOSED))
+    }
+
+    /// Brings the list of standbys up to date.
+    fn follow_standbys(&mut self, names: &BTreeSet<String>, now: Time) {
+        let standbys = Vec::from_iter(names.iter().filter_map(|name| self.standby_of(name)));
+        let mut known = std::mem::take(&mut self.standbys.shipping);
+        for standby in standbys {
+            let own = self.standbys.shipping.entry(standby.id).or_insert_with(|| {
+                (known.remove(&standby.id)).unwrap_or_else(|| Shipping::new(standby.clone(), now))
+            });
+            own.setback.take_if(|(at, _)| now.since(*at) > REARM_DELAY);
+            let has_stalled = own
+                .waiting_since
+                .is_some_and(|at| now.since(at) > LEASE_MARGIN);
+            if has_stalled && standby.window == Some(0) {
+                own.setback = Some((now, "commits have waited too long for the standby".into()));
+            }
+            (self.standbys.needed).insert(snapshots::directory_name(standby.id), now);
+            own.standby = standby;
+        }
+    }
+}
+
+impl Volumes {
+    /// Takes the home's next steps, and returns its reports.
+    pub(super) fn keep_homes(&self) -> BTreeMap<String, Vec<CopyState>> {
+        let (names, forgotten) = self.set_terms();
+        let failures = self.renew_fences();
+        let (state, now) = (&mut *self.lock(), lease::now());
+        for name in forgotten
+            .iter()
+            .filter(|name| !failures.contains_key(*name))
+        {
+            self.promise(state, name, None);
+        }
+        let mut reports: BTreeMap<String, Vec<CopyState>> = BTreeMap::new();
+        for name in names {
+            let (request, progress) = self.conclude(state, &name, failures.get(&name), now);
+            reports.insert(name, request.into_iter().chain(progress).collect());
+        }
+        let directories = Vec::from_iter(state.standbys.needed.keys().cloned());
+        for name in directories
+            .iter()
+            .filter(|name| name.starts_with(disk::SENT))
+        {
+            if state.is_orphan(name, false, now) {
+                state.standbys.needed.remove(name);
+                snapshots::discard(&self.directory, name);
+            }
+        }
+        self.signals.changed.notify_all();
+        self.signals.replicated.notify_waiters();
+        reports
+    }
+
+    /// Makes the promises that are due, and sets the terms. Returns the volumes that have a standby, and those
+    /// whose promise ends once their fences are open.
+    fn set_terms(&self) -> (BTreeSet<String>, Vec<String>) {
+        let (state, now) = (&mut *self.lock(), lease::now());
+        let (names, mut forgotten, mut terms) = (state.homed(), Vec::new(), BTreeMap::new());
+        state.follow_standbys(&names, now);
+        (state.standbys.needed).retain(|key, _| key.starts_with('.') || names.contains(key));
+        for name in &names {
+            let claim = state.claims.get(name);
+            if state.is_orphan(name, claim.is_some(), now) {
+                state.abandon(name);
+                self.promise(state, name, None);
+            }
+            match (state.home_step(name, now), claim) {
+                (Step::Promise, Some(claim)) => {
+                    let (round, standby) = (
+                        claim.replication.protection.round,
+                        &claim.replication.standby,
+                    );
+                    self.promise(
+                        state,
+                        name,
+                        standby.clone().map(|standby| Armed { round, standby }),
+                    );
+                }
+                (Step::Forget, _) => {
+                    forgotten.push(name.clone());
+                    terms.insert(name.clone(), Terms::OPEN);
+                    continue;
+                }
+                _ => {}
+            }
+            terms.extend(state.promised_terms(name).map(|own| (name.clone(), own)));
+        }
+        state.standbys.terms = terms;
+        (names, forgotten)
+    }
+
+    /// Syncs a promise or its end. After a failure the next tick decides again.
+    fn promise(&self, state: &mut State, name: &str, armed: Option<Armed>) {
+        let Some(meta) = state
+            .volumes
+            .get_mut(name)
+            .filter(|_| !state.damaged.contains(name))
+        else {
+            return;
+        };
+        let id = armed.as_ref().map(|it| it.standby.id);
+        let new = Meta {
+            armed: armed.map(Box::new),
+            ..meta.clone()
+        };
+        let written = disk::write(&self.directory, name, &new).map(|()| *meta = new);
+        if let Some(own) = id.and_then(|id| state.standbys.shipping.get_mut(&id)) {
+            own.first_ticket = None;
+            own.setback = written
+                .err()
+                .map(|error| (lease::now(), format!("cannot write its metadata: {error}")));
+        }
+    }
+
+    /// Returns the request and the progress of a volume whose fences have just been renewed.
+    fn conclude(
+        &self,
+        state: &mut State,
+        name: &str,
+        failure: Option<&String>,
+        now: Time,
+    ) -> (Option<CopyState>, Option<CopyState>) {
+        let (id, unfenceable) = (
+            state.standby_of(name).map(|it| it.id),
+            state.unfenceable(name),
+        );
+        let terms = state.terms(name);
+        let mut is_ready = failure.is_none() && terms != Terms::OPEN && terms != Terms::CLOSED;
+        let mut progress = None;
+        if let Some((id, own)) = id.and_then(|id| Some((id, state.standbys.shipping.get_mut(&id)?)))
+        {
+            if let Some(why) = failure.filter(|_| unfenceable.is_none()) {
+                own.setback = Some((now, format!("cannot fence a task: {why}")));
+            }
+            progress = own
+                .report(unfenceable, now)
+                .map(|it| CopyState::Standby(id, it));
+            let (first, done) = (own.first_ticket, own.done);
+            if terms == Terms::CLOSED && std::mem::take(&mut own.is_revoked) {
+                state.ask_standby(id, true);
+            }
+            // Commits have not waited for the standby until now.
+            if is_ready && terms.is_synchronous {
+                let first = first.or_else(|| state.ask_standby(id, false));
+                (state.standbys.shipping.entry(id)).and_modify(|own| own.first_ticket = first);
+                is_ready = first.is_some_and(|first| done >= first);
+            }
+        }
+        let round = (state.claims.get(name)).map(|claim| claim.replication.protection.round);
+        let request = match (state.home_step(name, now), round) {
+            (Step::Ask(request), Some(round)) if is_ready || request != Request::Protect => {
+                Some(CopyState::Lease(round, request))
+            }
+            _ => None,
+        };
+        (request, progress)
+    }
+
+    /// Records the standby's answer to a request that was sent at this time of [`lease::now`].
+    pub fn record_grant(&self, id: JobId, requested: Time, answer: Result<(), Refusal>) {
+        if let Some(own) = self.lock().standbys.shipping.get_mut(&id) {
+            match &answer {
+                Ok(()) => own.lease.grant(requested),
+                Err(Refusal::Barred) => own.is_revoked |= own.lease.requested.take().is_some(),
+                Err(_) => {}
+            }
+            // The next request is granted.
+            let lasting = answer.err().filter(|why| *why != Refusal::NoCopy);
+            own.refusal = lasting.map(|why| why.to_string());
+        }
+        self.signals.standbys.notify_one();
+    }
+
+    /// Gives up the protection of all volumes, so that their tasks are heard while the daemon is away.
+    pub async fn release_leases(&self) {
+        self.lock().standbys.is_stopping = true;
+        self.signals.standbys.notify_one();
+        let is_free = |state: &mut State| state.volumes.values().all(|it| it.armed.is_none());
+        if !self.await_standbys(RELEASE_TIMEOUT, is_free).await {
+            tracing::warn!(
+                "no leader has ended the protection of volumes; their tasks fall silent unless the daemon returns"
+            );
+        }
+    }
+
+    /// Waits until the standby has the commits of a task's databases, if it has to. False if that takes long.
+    pub(crate) async fn replicate(&self, task: TaskId) -> bool {
+        let mut ticket: Option<(JobId, u64)> = None;
+        let is_done = |state: &mut State| {
+            let names = state.users.mounted_in(task);
+            let standby = names.iter().find_map(|name| state.armed(name));
+            let id = standby.map(|armed| armed.standby.id);
+            if !state.terms_of_task(task).is_synchronous {
+                return true;
+            }
+            if ticket.map(|(id, _)| id) != id {
+                ticket = id.and_then(|id| Some((id, state.ask_standby(id, false)?)));
+                self.signals.changed.notify_all();
+            }
+            let is_confirmed = |(id, ticket)| {
+                (state.standbys.shipping.get(&id)).is_some_and(|it| it.done >= ticket)
+            };
+            ticket.is_some_and(is_confirmed)
+        };
+        self.await_standbys(COMMIT_TIMEOUT, is_done).await
+    }
+
+    async fn await_standbys(
+        &self,
+        limit: Duration,
+        mut is_done: impl FnMut(&mut State) -> bool,
+    ) -> bool {
+        let wait = async {
+            loop {
+                let changed = self.signals.replicated.notified();
+                if is_done(&mut self.lock()) {
+                    return;
+                }
+                changed.await;
+            }
+        };
+        tokio::time::timeout(limit, wait).await.is_ok()
+    }
+}
