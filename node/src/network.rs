@@ -272,6 +272,7 @@ impl Gate for Members {
             | Protocol::Snapshots
             | Protocol::Build
             | Protocol::Api
+            | Protocol::Standby
             | Protocol::Volume => match routes.peer(peer.node) {
                 Some(node) if protocol == Protocol::Snapshots && node.role != NodeRole::Manager => {
                     Err(Error::Refused(

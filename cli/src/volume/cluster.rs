@@ -1,6 +1,6 @@
 //! Claimed volumes of the swarm: `volume ls --cluster`, `claim` and `release`.
 
-use super::{backups, moving};
+use super::{backups, moving, standby};
 use crate::{
     Session,
     args::Matches,
@@ -23,6 +23,7 @@ const COLUMNS: table::Columns = table::Columns {
         ("Services", "SERVICES"),
         ("Backup", "LAST BACKUP"),
         ("Status", "STATUS"),
+        ("Standby", "STANDBY"),
         ("Driver", "DRIVER"),
         ("Group", "GROUP"),
         ("Availability", "AVAILABILITY"),
@@ -69,6 +70,9 @@ fn row(volume: &ClusterVolume) -> Val {
     let backup = &volume.backup;
     let progress = moving::progress(volume).or_else(|| backups::progress(volume));
     let mut status = progress.unwrap_or_else(|| volume.status.clone());
+    if let Some(own) = &volume.standby {
+        status += &format!("; {}", standby::describe(own));
+    }
     for (what, why) in [
         ("not moved", &volume.move_error),
         ("backup failed", &backup.error),
@@ -99,6 +103,10 @@ fn row(volume: &ClusterVolume) -> Val {
             ("Node", Val::from(volume.node.as_str())),
             ("Services", Val::from(volume.services.join(","))),
             ("Size", Val::from(size)),
+            (
+                "Standby",
+                Val::from(volume.standby.as_ref().map_or("", |it| &it.node)),
+            ),
             ("Status", Val::from(status)),
         ],
     )

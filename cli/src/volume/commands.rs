@@ -34,7 +34,7 @@ pub const VOLUME: &[Command] = &[
     Command::leaf(
         "cancel",
         "VOLUME",
-        "Cancel the move, backup or restore of a volume",
+        "Cancel the move, promotion, backup or restore of a volume",
         Arity::Exact(1),
         go!(super::cancel),
     ),
@@ -95,6 +95,14 @@ pub const VOLUME: &[Command] = &[
         go!(super::move_to),
     )
     .flags(&[flags::MOVE, flags::WAIT]),
+    Command::leaf(
+        "promote",
+        "[OPTIONS] VOLUME",
+        "Make the standby of a volume its home, after the loss of a node",
+        Arity::Exact(1),
+        go!(super::promote),
+    )
+    .flags(&[flags::CLAIM, flags::WAIT]),
     Command::leaf(
         "prune",
         "[OPTIONS]",

@@ -9,6 +9,7 @@ pub mod flags;
 mod ls;
 mod moving;
 mod prune;
+mod standby;
 pub mod transfer;
 
 pub use backups::{back_up, back_up_since, outcome, recover, restore, snapshots};
@@ -17,6 +18,7 @@ pub use create::run as create;
 pub use ls::run as ls;
 pub use moving::{cancel, run as move_to};
 pub use prune::run as prune;
+pub use standby::promote;
 
 use crate::{
     Session,

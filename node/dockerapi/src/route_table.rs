@@ -200,6 +200,7 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     GET "/wsw/volumes" (View in Filtered) => cluster_volumes::list;
     POST "/wsw/volumes/{}/claim" (Deploy in Volume, "volume claim") => cluster_volumes::claim;
     POST "/wsw/volumes/{}/move" (Deploy in Volume, "volume move") => cluster_volumes::move_to;
+    POST "/wsw/volumes/{}/promote" (Deploy in Volume, "volume promote") => cluster_volumes::promote;
     POST "/wsw/volumes/{}/backup" (Deploy in Volume, "volume backup") => cluster_volumes::back_up;
     GET "/wsw/volumes/{}/snapshots" (Deploy in Volume) => cluster_volumes::snapshots;
     POST "/wsw/volumes/{}/restore" (Deploy in Volume, "volume restore") => cluster_volumes::restore;

@@ -4,7 +4,9 @@
 
 use crate::buildkit::RawStream;
 use async_trait::async_trait;
+use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
+use wsw_api::time::Nanos;
 use wsw_api::volume::transfer::Transfer;
 pub use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 use wsw_api::volume::{OwnCopy, Snapshot};
@@ -45,5 +47,9 @@ pub trait VolumeStore: Send + Sync + 'static {
         _secret: PayloadData,
     ) -> Result<Vec<Snapshot>> {
         Err(Error::unimplemented("this node lists no snapshots"))
+    }
+    /// Returns the age of each copy that a node keeps as a standby; none if it does not answer.
+    async fn standby_ages(&self, _node: NodeId) -> Vec<(JobId, Nanos)> {
+        Vec::new()
     }
 }

@@ -318,7 +318,7 @@ impl AcceptRules {
             Protocol::Snapshots => "this node lists no snapshots".into(),
             Protocol::Build => "this node builds no images".into(),
             Protocol::Api => "this node serves no requests of others".into(),
-            Protocol::Volume => "this node takes no volumes".into(),
+            Protocol::Volume | Protocol::Standby => "this node takes no volumes".into(),
             Protocol::Frames => "this node has no overlay networks".into(),
         }))
     }

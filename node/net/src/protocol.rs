@@ -23,6 +23,8 @@ pub enum Protocol {
     Attach,
     /// Files of a volume, from its home to the target of a move.
     Volume,
+    /// Snapshots and leases, between the home of a volume and its standby.
+    Standby,
     /// Snapshots in a repository of backups, which a node lists for a manager.
     Snapshots,
     /// Calls of guests to the key-value stores of the swarm.
@@ -50,7 +52,7 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Join,
         Self::Session,
         Self::Blob,
@@ -59,6 +61,7 @@ impl Protocol {
         Self::Frames,
         Self::Attach,
         Self::Volume,
+        Self::Standby,
         Self::Snapshots,
         Self::KeyValue,
         Self::Build,
@@ -77,6 +80,7 @@ impl Protocol {
             Self::Frames => "wsw-frames/1",
             Self::Attach => "wsw-attach/1",
             Self::Volume => "wsw-volume/1",
+            Self::Standby => "wsw-standby/1",
             Self::Snapshots => "wsw-snapshots/1",
             Self::KeyValue => "wsw-keyvalue/1",
             Self::Build => "wsw-build/1",
@@ -128,7 +132,7 @@ impl Protocol {
                 streams: 1,
                 window: 64 << 10,
             },
-            Self::Volume | Self::Snapshots | Self::Build => Limits {
+            Self::Volume | Self::Standby | Self::Snapshots | Self::Build => Limits {
                 streams: 1,
                 window: STREAM_WINDOW,
             },

@@ -32,7 +32,7 @@ const PATIENT_IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Initial estimate of the round-trip time, above any LAN's. A lost first packet is resent after
 /// three times this value instead of a second.
 const INITIAL_RTT: Duration = Duration::from_millis(50);
-/// The same as [`STREAM_WINDOW`] for parts of images, which use few, large and possibly distant
+/// The same as [`STREAM_WINDOW`] for parts of images and for snapshots, which use few, large and possibly distant
 /// streams.
 const BLOB_WINDOW: u32 = 1 << 20;
 /// Unacknowledged bytes that one connection buffers.
@@ -62,7 +62,7 @@ pub(crate) fn accepting() -> TransportConfig {
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     let (keep_alive, idle) = match protocol {
         Protocol::Session => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
-        Protocol::Volume | Protocol::Build | Protocol::Api => {
+        Protocol::Volume | Protocol::Standby | Protocol::Build | Protocol::Api => {
             (KEEP_ALIVE_INTERVAL, PATIENT_IDLE_TIMEOUT)
         }
         _ => (KEEP_ALIVE_INTERVAL, IDLE_TIMEOUT),
@@ -82,7 +82,7 @@ pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     if protocol == Protocol::Api {
         config.receive_window(VarInt::from_u32(protocol.limits().window));
     }
-    if protocol == Protocol::Blob {
+    if matches!(protocol, Protocol::Blob | Protocol::Standby) {
         config.stream_receive_window(VarInt::from_u32(BLOB_WINDOW));
     }
     config

@@ -4,7 +4,9 @@ use super::DaemonBackend;
 use async_trait::async_trait;
 use tokio::sync::oneshot;
 use tokio_util::io::SyncIoBridge;
+use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
+use wsw_api::time::Nanos;
 use wsw_api::volume::transfer::Transfer;
 use wsw_api::volume::{OwnCopy, Snapshot};
 use wsw_api::{Error, NodeId, Result, TaskId};
@@ -76,6 +78,10 @@ impl VolumeStore for DaemonBackend {
     ) -> Result<Vec<Snapshot>> {
         let listed = crate::node::volume_backups::snapshots(&self.node, node, url, secret);
         listed.await.map_err(Error::conflict)
+    }
+
+    async fn standby_ages(&self, node: NodeId) -> Vec<(JobId, Nanos)> {
+        crate::node::volume_standbys::ages(&self.node, node).await
     }
 
     async fn volume_remove(&self, name: &str, force: bool) -> Result<()> {

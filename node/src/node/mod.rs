@@ -36,6 +36,7 @@ pub(crate) mod volume_backups;
 mod volume_events;
 mod volume_jobs;
 mod volume_moves;
+pub(crate) mod volume_standbys;
 
 use crate::host::Host;
 use crate::installation;
@@ -264,6 +265,10 @@ impl Node {
         tokio::spawn(crate::trust::keep(Arc::downgrade(&node)));
         tokio::spawn(attachments::keep(Arc::downgrade(&node)));
         let volumes = node.runtime.volumes().clone();
+        tokio::spawn(volume_standbys::keep(
+            Arc::downgrade(&node),
+            volumes.clone(),
+        ));
         tokio::spawn(volume_jobs::keep(Arc::downgrade(&node), volumes));
         tokio::spawn(plugins::keep(Arc::downgrade(&node)));
         tokio::spawn(node.clone().stop_disabled_plugins());
@@ -416,6 +421,8 @@ impl Node {
 
     /// Stops all tasks and containers in order, before [`Self::stop`] on a machine that powers off.
     pub async fn shut_down(&self) {
+        // A failover would lose the last writes of a node that is only rebooted.
+        self.runtime.volumes().release_leases().await;
         let plugins = self.plugin_containers();
         let tasks = async {
             if let Some(worker) = self.worker() {
@@ -432,6 +439,7 @@ impl Node {
 
     /// Stops the node; tasks keep running, and only shims without tasks exit.
     pub async fn stop(&self) {
+        self.runtime.volumes().release_leases().await;
         self.standalones.close();
         let member = self.member.write().take();
         let relay = self.relay.lock().take();

@@ -141,6 +141,8 @@ impl Node {
         );
         let volumes = volume_moves::Server(self.runtime.clone());
         handlers.insert(Protocol::Volume, Arc::new(volumes));
+        let standbys = super::volume_standbys::Server(self.me.clone());
+        handlers.insert(Protocol::Standby, Arc::new(standbys));
         handlers.insert(Protocol::Snapshots, Arc::new(super::volume_backups::Server));
         handlers.insert(
             Protocol::Build,

@@ -27,7 +27,7 @@ const PIECES: usize = 64;
 static RECEIVERS: Semaphore = Semaphore::const_new(MAX_MOVES);
 
 /// The receiving half of a stream, for a thread outside of the runtime.
-struct Input {
+pub(super) struct Input {
     runtime: Handle,
     stream: RecvStream,
     unread: VecDeque<Bytes>,
@@ -51,7 +51,7 @@ impl Read for Input {
 }
 
 /// The same for the sending half.
-struct Output(Handle, SendStream);
+pub(super) struct Output(Handle, SendStream);
 
 impl Write for Output {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -68,9 +68,20 @@ impl Write for Output {
 
 type Streams = (Input, Output);
 
-/// Runs one side of a move in a thread of its own, which the daemon's exit does not wait for. Returns
-/// the streams too, because dropping them discards what is not sent yet.
-async fn transfer(
+/// Runs work in a thread of its own, which the daemon's exit does not wait for.
+async fn in_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, String> {
+    let (done, result) = oneshot::channel();
+    let thread = std::thread::Builder::new().name("wsw-move".into());
+    let started = thread.spawn(move || drop(done.send(work())));
+    started.map_err(|error| format!("cannot start a thread: {error}"))?;
+    result.await.map_err(|_| "its thread has ended".to_owned())
+}
+
+/// Runs one side of a move in such a thread. Returns the streams too, because dropping them discards what is
+/// not sent yet.
+pub(super) async fn transfer(
     (send, receive): (SendStream, RecvStream),
     work: impl FnOnce(&mut Streams) -> io::Result<()> + Send + 'static,
 ) -> Result<(Streams, io::Result<()>), String> {
@@ -81,14 +92,11 @@ async fn transfer(
         unread: VecDeque::new(),
     };
     let mut streams = (input, Output(runtime, send));
-    let (done, result) = oneshot::channel();
-    let thread = std::thread::Builder::new().name("wsw-move".into());
-    let started = thread.spawn(move || {
+    in_thread(move || {
         let result = work(&mut streams);
-        let _ = done.send((streams, result));
-    });
-    started.map_err(|error| format!("cannot start a thread: {error}"))?;
-    result.await.map_err(|_| "its thread has ended".to_owned())
+        (streams, result)
+    })
+    .await
 }
 
 impl Node {
@@ -110,6 +118,11 @@ impl Node {
 
 /// Sends a volume to the target of its move.
 pub(super) async fn send(node: &Node, moving: &Outgoing) -> Result<(), String> {
+    if let Some(standby) = moving.standby {
+        let (volumes, moving) = (node.runtime.volumes().clone(), moving.clone());
+        let moved = in_thread(move || volumes.move_to_standby(&moving, standby)).await?;
+        return moved.map_err(|error| error.to_string());
+    }
     let connection = node.dial_bulk(moving.to, Protocol::Volume).await?;
     let streams = connection.open().await.map_err(|error| error.to_string())?;
     let (volumes, moving) = (node.runtime.volumes().clone(), moving.clone());

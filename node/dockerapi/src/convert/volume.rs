@@ -6,6 +6,8 @@ use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::NodeId;
+use wsw_api::volume::StandbyProgress;
+use wsw_api::volume::lease::Phase;
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{
     Backups, ClaimState, Kinship, Move, MovePhase, MoveProgress, OwnCopy, Snapshot, StrayCopy,
@@ -13,6 +15,7 @@ use wsw_api::volume::{
 };
 use wsw_engine_types::volume as api;
 use wsw_planner::backups::Configured;
+use wsw_planner::standbys;
 use wsw_planner::volumes::{Use, node_name};
 use wsw_planner::{Store, strays};
 
@@ -114,7 +117,38 @@ pub fn write_claim(
         backup: write_backups(&claim.backups, configured.map(|it| &it.settings), is_up),
         is_stray: false,
         is_lost: claim.state == ClaimState::Lost,
+        standby: None,
     }
+}
+
+/// Converts the standby of a claim, if its labels ask for one. `age` is that of its snapshot.
+pub fn write_standby(
+    store: &Store,
+    claim: &VolumeClaim,
+    age: Option<u64>,
+) -> Option<api::VolumeStandby> {
+    let (own, behind) = (&claim.replication, standbys::behind(store, claim));
+    let state = match own.node() {
+        None => own.obstacle.as_ref().map(|_| "none")?,
+        Some(_) if own.protection.is_promoting() => "promoting",
+        Some(_) if behind.is_some() => "behind",
+        Some(_) if own.progress == StandbyProgress::Copying => "copying",
+        Some(_) => "current",
+    };
+    Some(api::VolumeStandby {
+        node_id: own.node().map(|node| node.to_string()).unwrap_or_default(),
+        node: own
+            .node()
+            .map(|node| node_name(store, &node))
+            .unwrap_or_default(),
+        state: state.to_owned(),
+        age,
+        window: own.standby.as_ref().and_then(|standby| standby.window),
+        is_protected: own.protection.phase == Phase::Protected,
+        reason: behind
+            .or_else(|| standbys::unprotected(claim))
+            .unwrap_or_default(),
+    })
 }
 
 /// A backup on a node that is down is not in progress. It begins again when the node returns.

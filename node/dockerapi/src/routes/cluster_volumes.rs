@@ -4,28 +4,34 @@ use crate::call::{self, Call};
 use crate::convert::volume;
 use crate::error::{Answer, ApiError};
 use crate::resolve;
+use futures_util::future::join_all;
+use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::access::{Kind, Name};
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::volume::Repository;
-use wsw_planner::{Store, access, backups, volumes};
+use wsw_engine_types::volume::ClusterVolume;
+use wsw_planner::{Store, access, backups, standbys, volumes};
 
 /// `GET /wsw/volumes`.
 pub async fn list(call: Call) -> Answer {
     let filters = call.query.filters(&["name"])?;
     let store = call.view().await?;
     let (uses, configured) = (volumes::uses(&store), backups::configured(&store));
-    let shown = (store.volume_claims())
-        .filter(|claim| filters.matches_name(&claim.name))
-        .map(|claim| {
-            volume::write_claim(
-                &store,
-                claim,
-                uses.get(&claim.name),
-                configured.get(claim.name.as_str()),
-            )
-        });
+    let claims = || (store.volume_claims()).filter(|claim| filters.matches_name(&claim.name));
+    let standbys = BTreeSet::from_iter(claims().filter_map(|claim| claim.replication.node()));
+    let asked = standbys.into_iter().filter(|node| store.answers(node));
+    let ages = join_all(asked.map(|node| call.backend.standby_ages(node))).await;
+    let ages = BTreeMap::from_iter(ages.into_iter().flatten());
+    let shown = claims().map(|claim| {
+        let (used, backups) = (uses.get(&claim.name), configured.get(claim.name.as_str()));
+        let age = claim.replication.id().and_then(|id| ages.get(&id).copied());
+        ClusterVolume {
+            standby: volume::write_standby(&store, claim, age),
+            ..volume::write_claim(&store, claim, used, backups)
+        }
+    });
     let strays = (store.strays())
         .filter(|(_, stray)| store.claims_volumes() && filters.matches_name(&stray.name))
         .map(|(node, stray)| volume::write_stray(&store, node, stray));
@@ -45,6 +51,21 @@ pub async fn move_to(call: Call) -> Answer {
     let node = target(&call, &view(&call).await?)?;
     let (name, force) = (call.name.clone(), call.query.flag("force"));
     call.write(Write::MoveVolume { name, node, force }).await?;
+    call::empty()
+}
+
+/// `POST /wsw/volumes/{name}/promote?force=true`: begins a promotion. Without `force` it only finds the reason
+/// against one, since the home may have gone down after the client has looked.
+pub async fn promote(call: Call) -> Answer {
+    let (store, name) = (view(&call).await?, call.name.clone());
+    store.require(Feature::Standbys)?;
+    if !call.query.flag("force") {
+        standbys::check_promotion(&store, &name)?;
+        return Err(ApiError::invalid(
+            "force: a promotion may lose writes; confirm it",
+        ));
+    }
+    call.write(Write::PromoteVolume { name }).await?;
     call::empty()
 }
 
@@ -95,7 +116,7 @@ pub async fn restore(call: Call) -> Answer {
     call::empty()
 }
 
-/// `POST /wsw/volumes/{name}/cancel`: ends a move, restore or backup.
+/// `POST /wsw/volumes/{name}/cancel`: ends a move, promotion, restore or backup.
 pub async fn cancel(call: Call) -> Answer {
     view(&call).await?;
     let name = call.name.clone();

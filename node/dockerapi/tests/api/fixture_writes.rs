@@ -95,6 +95,7 @@ impl Fixture {
             | Write::BackUpVolume { .. }
             | Write::RestoreVolume { .. }
             | Write::CancelVolume { .. }
+            | Write::PromoteVolume { .. }
             | Write::WriteValues { .. }
             | Write::SetValue { .. }
             | Write::StageRelease { .. }
