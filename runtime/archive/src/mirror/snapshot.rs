@@ -50,9 +50,9 @@ impl Snapshot {
     }
 
     /// Records a source to which nothing writes, and clones the files that have changed into an empty
-    /// directory. An error of `check` ends it. A source with too many files is [`ErrorKind::Unsupported`].
+    /// directory. `earlier` is the snapshot of the sender's last pass. An error of `check` ends it. A source with too many files is [`ErrorKind::Unsupported`].
     pub fn of_clones(
-        sender: &Sender,
+        (sender, earlier): (&Sender, Option<&Self>),
         directory: PathBuf,
         check: &dyn Fn() -> io::Result<()>,
     ) -> io::Result<Self> {
@@ -64,8 +64,15 @@ impl Snapshot {
             }
             let identity = node.identity();
             let is_known = sender.trusted.is_some_and(|time| identity.changed.0 < time);
-            if node.status.st_mode & TYPE == REGULAR && !is_known {
-                snapshot.clone_file(node)?;
+            match earlier.filter(|_| is_known) {
+                _ if node.status.st_mode & TYPE != REGULAR => {}
+                // It may have no clone. One that it has spares the reading after its next change.
+                Some(earlier) => {
+                    let [old, new] = [earlier, &snapshot].map(|it| it.clone_path(identity.file));
+                    let _ = std::fs::hard_link(old, new);
+                }
+                None if is_known => {}
+                None => snapshot.clone_file(node)?,
             }
             check()
         };

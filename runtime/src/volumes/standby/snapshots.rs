@@ -272,7 +272,8 @@ impl<'a> Snapshots<'a> {
             let path = scratch.join(index.to_string());
             if self.method == Method::Clones {
                 fs::create_dir(&path)?;
-                snapshots.push(Snapshot::of_clones(sender, path, check)?);
+                let earlier = self.earlier.as_ref().and_then(|it| it.snapshots.get(index));
+                snapshots.push(Snapshot::of_clones((sender, earlier), path, check)?);
                 continue;
             }
             let (mut spool, mut checked) =
