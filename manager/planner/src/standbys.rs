@@ -125,18 +125,23 @@ pub fn behind(view: &Store, claim: &VolumeClaim) -> Option<String> {
     let node = claim.replication.node()?;
     match &claim.replication.progress {
         _ if view.is_down(&node) => Some(format!("{} is down", node_name(view, &node))),
+        // The home's last words are of no use without it.
+        StandbyProgress::Behind(_) if is_homeless(view, claim) => None,
         StandbyProgress::Behind(reason) => Some(reason.clone()),
         _ => None,
     }
 }
 
 /// Returns the reason why a volume lacks the standby or the protection that its labels ask for.
-pub fn unprotected(claim: &VolumeClaim) -> Option<String> {
+pub fn unprotected(view: &Store, claim: &VolumeClaim) -> Option<String> {
     let own = &claim.replication;
     let has_window = own.standby.as_ref().is_some_and(|it| it.window.is_some());
     match &own.progress {
-        _ if !has_window => own.obstacle.clone(),
         _ if own.protection.phase != Phase::Unprotected => None,
+        _ if is_homeless(view, claim) && with_copy(view, claim).is_some() => {
+            Some("it takes over only after `wsw volume promote`".into())
+        }
+        _ if !has_window => own.obstacle.clone(),
         StandbyProgress::Copying => Some("the first copy is not complete".into()),
         StandbyProgress::Current => Some("its home has no lease yet".into()),
         StandbyProgress::Unfenced(why) | StandbyProgress::Behind(why) => Some(why.clone()),

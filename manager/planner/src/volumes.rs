@@ -318,10 +318,14 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
         view.node(&claim.node),
         standbys::with_copy(view, claim).is_some(),
     );
+    let stray = stray.filter(|(_, kinship)| !has_standby || *kinship >= Kinship::Same);
     let why = match node.map(|node| (node.status.state, node.spec.availability)) {
         None if stray.is_some() => "was removed",
         None if has_standby => "was removed; use its standby with `wsw volume promote`",
         None => "was removed; choose another node with `wsw volume claim`",
+        Some((NodeState::Down, _)) if has_standby => {
+            "is down; if it stays off, use its standby with `wsw volume promote`"
+        }
         Some((NodeState::Down, _)) => "is down",
         Some((_, Availability::Drain)) => "is drained",
         Some((_, Availability::Pause)) => "is paused",

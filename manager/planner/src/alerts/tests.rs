@@ -125,6 +125,29 @@ fn message_follows_the_delay_within_35_seconds_and_is_repeated_daily() {
 }
 
 #[test]
+fn each_failover_is_a_message() {
+    use wsw_api::volume::{ClaimState, Promotion, VolumeClaim};
+    let mut leader = Leader::of(2);
+    let [from, home] = [1, 2].map(crate::fixture::node_id);
+    let id = wsw_api::id::VolumeId::from_bytes([1; 16]);
+    for epoch in 1..=2 {
+        let mut claim = VolumeClaim::new("data".into(), id, home, ClaimState::Unconfirmed);
+        let at = leader.world.now;
+        claim.moved_from = Some(from);
+        claim.replication.promotion = Some(Promotion {
+            from,
+            epoch,
+            at,
+            snapshot: Some(at),
+        });
+        let change = wsw_api::entry::Change::PutVolumeClaim(Arc::new(claim));
+        leader.world.apply(vec![change]);
+        assert_eq!(leader.pass(10 * MINUTE), [Status::Open]);
+        assert!(leader.last().contains(&at.utc()));
+    }
+}
+
+#[test]
 fn failure_of_300_of_1000_nodes_is_one_message() {
     let mut leader = Leader::of(1_000);
     leader.step = 30 * SECOND;

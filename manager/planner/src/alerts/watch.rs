@@ -72,7 +72,7 @@ impl Watch {
         let (now, affected) = (clock.monotonic, affected(all));
         self.uncounted = 0;
         for problem in all.iter() {
-            let (subject, open) = (&problem.subject, open(alerts, &problem.subject).cloned());
+            let (subject, mut open) = (&problem.subject, open(alerts, &problem.subject).cloned());
             let is_explained = open.is_none() && is_explained(alerts, all, problem);
             let Some(delay) = problem.delay.filter(|_| !is_explained) else {
                 // One that was turned off ends without a message: it is not resolved.
@@ -89,6 +89,14 @@ impl Watch {
             let share = (u128::from(passed) * WHOLE).checked_div(delay.into());
             seen.share = seen.share.saturating_add(share.map_or(WHOLE, |it| it + 1));
             seen.last = clock;
+            // Each failover loses other writes, so each is told.
+            let is_news = |old: &Arc<Alert>| {
+                problem.kind == Kind::FailedOver && !old.detail.starts_with(&problem.figures)
+            };
+            if open.take_if(|old| is_news(old)).is_some() {
+                alerts.remove(subject);
+                seen.since = clock.wall;
+            }
             let (since, is_due) = (seen.since, seen.share >= WHOLE);
             let new = || alert(view, problem, affected.get(subject), since);
             match open {

@@ -71,10 +71,14 @@ pub(super) fn claim(
 ) -> Result<Decision> {
     let state = ClaimState::Unconfirmed;
     let old = find_or_make(view, name, node, state, mint)?;
-    if standbys::with_copy(view, &old) == Some(node) {
+    // The claim would begin an empty volume, and end the standby that has the only copy.
+    let is_empty =
+        standbys::is_homeless(view, &old) && view.strays_of(name).all(|(holder, _)| holder != node);
+    let standby = standbys::with_copy(view, &old);
+    if let Some(standby) = standby.filter(|it| *it == node || (is_empty && !view.is_down(it))) {
         return Err(Error::conflict(format!(
             "{} is the standby of volume {name}; use its copy with `wsw volume promote {name}`",
-            volumes::node_name(view, &node)
+            volumes::node_name(view, &standby)
         )));
     }
     let mut claim = VolumeClaim::new(old.name, old.copy.volume, node, state);

@@ -202,7 +202,8 @@ fn standby_is_replaced_after_a_while_or_when_it_is_unfit() {
     set_state(&mut world, 2, NodeState::Ready);
     world.update(id, |spec| label(spec, STANDBY_APART, "node.labels.rack"));
     world.settle();
-    let why = standbys::unprotected(world.store.volume_claim("data").unwrap()).unwrap();
+    let why =
+        standbys::unprotected(&world.store, world.store.volume_claim("data").unwrap()).unwrap();
     assert_eq!(why, "n3 has no other value of the label rack than the home");
     ask(&mut world, 1, &BOTH, Request::Protect);
     assert_eq!(phase(&world), Phase::Unprotected);
@@ -229,6 +230,25 @@ fn standby_outlives_its_service_while_the_home_is_down() {
         (own.standby, own.dismissed.map(|it| it.1)),
         (None, Some(node_id(2)))
     );
+}
+
+#[test]
+fn only_copy_is_recommended_and_not_given_up() {
+    let (mut world, _) = replicated();
+    set_state(&mut world, 1, NodeState::Down);
+    let (view, claim) = (&world.store, world.store.volume_claim("data").unwrap());
+    let mut texts = vec![
+        standbys::unprotected(view, claim).unwrap(),
+        crate::volumes::obstacle(view, claim).unwrap(),
+    ];
+    for node in (1..=3).map(node_id) {
+        let name = "data".into();
+        let refusal = world.write(Write::ClaimVolume { name, node }).unwrap_err();
+        texts.push(refusal.message);
+    }
+    for text in texts {
+        assert!(text.contains("`wsw volume promote"), "{text}");
+    }
 }
 
 #[test]

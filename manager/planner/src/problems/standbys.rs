@@ -30,7 +30,7 @@ fn of_standby(view: &Store, claim: &VolumeClaim) -> Option<Problem> {
     let (kind, reason) = match (own.node(), standbys::behind(view, claim)) {
         (None, _) => (Kind::NoStandby, own.obstacle.clone()?),
         (_, Some(reason)) => (Kind::StandbyBehind, reason),
-        _ => (Kind::Unprotected, standbys::unprotected(claim)?),
+        _ => (Kind::Unprotected, standbys::unprotected(view, claim)?),
     };
     let mut found = Problem::new(subject, kind, reason);
     found.cause = own.node().map(|node| Object::Node.with(node));
@@ -62,7 +62,10 @@ fn failed_over(view: &Store, claim: &VolumeClaim) -> Option<Problem> {
         ),
         None => format!("it left {from} at {at}, with all commits"),
     };
-    let found = Problem::new(Object::Volume.with(&claim.name), Kind::FailedOver, reason);
+    let found = Problem {
+        figures: reason.clone(),
+        ..Problem::new(Object::Volume.with(&claim.name), Kind::FailedOver, reason)
+    };
     Some(match copy {
         Some((_, copy)) => found.fixed_by(
             format!("Take what you need from the old copy. Then remove it, on {from}"),

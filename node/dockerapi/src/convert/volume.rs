@@ -146,7 +146,7 @@ pub fn write_standby(
         window: own.standby.as_ref().and_then(|standby| standby.window),
         is_protected: own.protection.phase == Phase::Protected,
         reason: behind
-            .or_else(|| standbys::unprotected(claim))
+            .or_else(|| standbys::unprotected(store, claim))
             .unwrap_or_default(),
     })
 }
