@@ -48,6 +48,7 @@ pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<Warning> {
     all.extend(membership(node));
     all.extend(opened_ports(node));
     all.extend(node.probes.warnings());
+    all.extend(node.runtime.volumes().ended_leases());
     all.extend(of_parts(node));
     all
 }

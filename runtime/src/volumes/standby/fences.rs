@@ -10,9 +10,10 @@ use std::fs::File;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
-use wsw_api::TaskId;
+use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::CopyId;
+use wsw_api::{TaskId, Time};
 use wsw_archive::files;
 use wsw_container_net::fence::{self, Deadline};
 use wsw_shim_common::lease::{self, Terms};
@@ -124,6 +125,21 @@ impl State {
         })
     }
 
+    /// Records the volumes whose lease has ended, and logs the changes.
+    pub(super) fn note_silence(&mut self, now: Time) {
+        let own = &mut self.standbys;
+        let ended = own.terms.iter().filter(|(_, terms)| terms.until <= now);
+        let silent = BTreeSet::from_iter(ended.map(|(name, _)| name.clone()));
+        for volume in silent.difference(&own.silent) {
+            tracing::warn!(volume, "the volume has no lease; its tasks are fenced");
+        }
+        let resumed = own.silent.difference(&silent);
+        for volume in resumed.filter(|name| own.terms.contains_key(*name)) {
+            tracing::info!(volume, "the tasks of the volume are no longer fenced");
+        }
+        own.silent = silent;
+    }
+
     pub(in crate::volumes) fn forget_fence(&mut self, task: TaskId) {
         self.standbys.tasks.remove(&task);
     }
@@ -226,6 +242,17 @@ impl Volumes {
             }
         }
         failures
+    }
+
+    /// Warns of the volumes whose lease has ended. It needs no leader, unlike the swarm's problems.
+    pub fn ended_leases(&self) -> Vec<Warning> {
+        let warning = |name| {
+            Warning::new(
+                format!("the tasks of volume {name} answer nobody, because its lease has ended"),
+                "let this node reach the volume's standby, or restore the quorum",
+            )
+        };
+        self.lock().standbys.silent.iter().map(warning).collect()
     }
 
     /// True if the lease of a task is over.

@@ -238,7 +238,11 @@ impl State {
                 .waiting_since
                 .is_some_and(|at| now.since(at) > LEASE_MARGIN);
             if has_stalled && standby.window == Some(0) {
-                own.setback = Some((now, "commits have waited too long for the standby".into()));
+                own.setback = Some((
+                    now,
+                    "commits have waited too long for the standby; its home tries again soon"
+                        .into(),
+                ));
             }
             (self.standbys.needed).insert(snapshots::directory_name(standby.id), now);
             own.standby = standby;
@@ -313,6 +317,7 @@ impl Volumes {
             terms.extend(state.promised_terms(name).map(|own| (name.clone(), own)));
         }
         state.standbys.terms = terms;
+        state.note_silence(now);
         (names, forgotten)
     }
 

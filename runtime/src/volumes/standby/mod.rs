@@ -27,7 +27,7 @@ use fences::Fenced;
 use home::Shipping;
 use replica::Replica;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,6 +70,8 @@ pub(super) struct Standbys {
     tasks: BTreeMap<TaskId, Fenced>,
     /// Terms of the volumes that had a fence at the last tick.
     terms: BTreeMap<String, Terms>,
+    /// Those of them whose lease had ended.
+    silent: BTreeSet<String>,
     /// Last time at which a claim needed each directory, and the promise of each volume.
     needed: BTreeMap<String, Time>,
     reports: BTreeMap<String, Vec<CopyState>>,
