@@ -83,8 +83,9 @@ pub(super) async fn watch(
                 let volume = volumes
                     .into_iter()
                     .find(|it| it.name == name && !it.is_stray);
-                let volume = volume
-                    .ok_or_else(|| Error::Plain(format!("volume {name} has no claim any more")))?;
+                let volume = volume.ok_or_else(|| {
+                    Error::Plain(format!("volume {name} has no claim in this swarm"))
+                })?;
                 match step(&volume) {
                     None => return Ok(volume),
                     Some(line) if line != shown => {

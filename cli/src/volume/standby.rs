@@ -34,12 +34,7 @@ pub(super) fn describe(standby: &VolumeStandby) -> String {
 
 fn progress(volume: &ClusterVolume) -> Option<String> {
     let standby = volume.standby.as_ref().filter(|it| it.state == "promoting");
-    standby.map(|it| {
-        format!(
-            "promoting {}: waiting for the end of the home's lease",
-            it.node
-        )
-    })
+    standby.map(|it| format!("waiting for {} to take over", it.node))
 }
 
 fn is_homeless(volume: &ClusterVolume) -> bool {
@@ -73,10 +68,12 @@ pub async fn promote(session: Session, matches: Matches) -> Result<(), Error> {
     // Otherwise the daemon has the reason against it.
     let standby = (before.standby.as_ref()).filter(|it| is_homeless(&before) && it.state != "none");
     let confirmed = match standby {
-        Some(standby) if !matches.on("force") => {
-            confirm::require(&warning(&before, standby)).map(|()| true)?
+        Some(standby) if matches.on("force") => {
+            output::warn(&warning(&before, standby));
+            true
         }
-        _ => matches.on("force"),
+        Some(standby) => confirm::require(&warning(&before, standby)).map(|()| true)?,
+        None => matches.on("force"),
     };
     let query = [("force", confirmed.to_string())];
     (session
