@@ -23,6 +23,7 @@ use wsw_api::spec::{
     ServiceSpec, TaskSpec, UpdateConfig, UpdateOrder,
 };
 use wsw_api::time::SECOND;
+use wsw_planner::Store;
 
 /// Attempts of one write.
 const TRIES: usize = 4;
@@ -81,7 +82,7 @@ pub async fn run(common: Arc<Common>, history: Arc<History>, number: usize) {
             .collect();
         next += 1;
         if next % 3 == 0 {
-            crate::volumes::move_one(&common, &store).await;
+            move_volume(&common, &store).await;
         }
         let name = format!("s{number}-{next}");
         match (chance::one(&services), chance::below(10)) {
@@ -286,5 +287,26 @@ pub async fn read(common: Arc<Common>, history: Arc<History>) {
                 store.index()
             ));
         }
+    }
+}
+
+/// Asks for the move of some volume to some node.
+async fn move_volume(common: &Common, store: &Store) {
+    let names: Vec<String> = store
+        .volume_claims()
+        .map(|claim| claim.name.clone())
+        .collect();
+    let nodes: Vec<_> = store.nodes().map(|node| node.id).collect();
+    if let Some((name, node)) = chance::one(&names).zip(chance::one(&nodes)) {
+        let fate = ask(
+            common,
+            Write::MoveVolume {
+                name,
+                node,
+                force: false,
+            },
+        )
+        .await;
+        event!(common.trace, "move: {fate:?}");
     }
 }

@@ -21,6 +21,7 @@ mod client;
 mod cluster;
 mod corrupted;
 mod disk;
+mod failover;
 mod faults;
 mod golden;
 mod history;

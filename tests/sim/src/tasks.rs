@@ -86,7 +86,7 @@ impl Local {
         }
     }
 
-    fn mounts(&self, volume: &str) -> bool {
+    pub fn mounts(&self, volume: &str) -> bool {
         self.state.is_live() && self.state >= TaskState::Ready && self.writer.names(volume)
     }
 }

@@ -7,15 +7,11 @@
 use crate::bugs::Bug;
 use crate::chance;
 use crate::checks::Checks;
-use crate::client::ask;
-use crate::host::Common;
-use crate::trace::event;
 use crate::writers::Writer;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::time::Instant;
-use wsw_api::control::Write;
 use wsw_api::id::{JobId, NodeId};
 use wsw_api::labels::{MOVE, SCOPE};
 use wsw_api::session::{Assignments, WorkerFrame};
@@ -23,9 +19,8 @@ use wsw_api::spec::{Mount, MountKind};
 use wsw_api::volume::data::{Data, Found};
 use wsw_api::volume::{
     AtHome, BackupProgress, ClaimState, CopyId, CopyState, Move, MovePhase, MoveProgress, OnDisk,
-    StrayCopy, Volume, VolumeClaim, is_stray,
+    Standby, StrayCopy, Volume, VolumeClaim, is_stray,
 };
-use wsw_planner::Store;
 
 /// Part of the report about a start on other data.
 pub const OLDER: &str = "starts on an empty or older copy";
@@ -99,6 +94,16 @@ impl Ledger {
         self.0.lock().choose(name, None);
     }
 
+    /// Records that a node has a copy as the standby. If that becomes the current one, its loss is accepted.
+    pub fn keep_standby(&self, claim: &VolumeClaim, standby: &Standby) {
+        let received = Received {
+            job: standby.id,
+            data: 1,
+            restores: Some(claim.name.clone()),
+        };
+        (self.0.lock().received).insert((standby.node, claim.copy.next()), received);
+    }
+
     pub fn set_apart(&self, node: NodeId, is_apart: bool) {
         let apart = &mut self.0.lock().apart;
         match is_apart {
@@ -131,7 +136,9 @@ struct LocalCopy {
 #[derive(Debug, Default)]
 pub struct Volumes {
     pub node: NodeId,
-    claims: BTreeMap<String, Arc<VolumeClaim>>,
+    pub claims: BTreeMap<String, Arc<VolumeClaim>>,
+    /// What it has to say about a lease.
+    pub requests: Vec<CopyState>,
     /// False from the start of a daemon until a leader has sent the claims.
     is_informed: bool,
     sending: BTreeMap<String, (JobId, MoveProgress)>,
@@ -462,31 +469,14 @@ impl Volumes {
                     let warning = None;
                     CopyState::Backup(backup.id, BackupProgress::Done { snapshot, warning })
                 });
-            let mut all = found.into_iter().chain(moving).chain(backup);
+            let mut all = found
+                .into_iter()
+                .chain(self.requests.clone())
+                .chain(moving)
+                .chain(backup);
             all.find_map(|found| claim.report(found))
         });
         let rows: Vec<_> = rows.collect();
         (!rows.is_empty()).then_some(WorkerFrame::Volumes(rows))
-    }
-}
-
-/// Asks for the move of some volume to some node.
-pub async fn move_one(common: &Common, store: &Store) {
-    let names: Vec<String> = store
-        .volume_claims()
-        .map(|claim| claim.name.clone())
-        .collect();
-    let nodes: Vec<NodeId> = store.nodes().map(|node| node.id).collect();
-    if let Some((name, node)) = chance::one(&names).zip(chance::one(&nodes)) {
-        let fate = ask(
-            common,
-            Write::MoveVolume {
-                name,
-                node,
-                force: false,
-            },
-        )
-        .await;
-        event!(common.trace, "move: {fate:?}");
     }
 }

@@ -83,6 +83,7 @@ pub fn all() -> Vec<Form> {
             phase,
             progress,
             restore: None,
+            standby: None,
         }),
         failed_move: Some(Failure {
             reason: "down".into(),
@@ -116,6 +117,7 @@ pub fn all() -> Vec<Form> {
     ];
     forms.extend(backups());
     forms.extend(strays());
+    forms.extend(standbys());
     forms
 }
 
@@ -150,6 +152,73 @@ fn strays() -> Vec<Form> {
     ]
 }
 
+/// Standbys, of the twelfth feature level.
+fn standbys() -> Vec<Form> {
+    use wsw_api::volume::lease::{Phase, Protection, Request};
+    use wsw_api::volume::{Promotion, Replication, Standby, StandbyProgress};
+    let (id, node) = (JobId::from_bytes([0x3b; 16]), node_id());
+    let states = [
+        (Phase::Unprotected, StandbyProgress::Copying),
+        (Phase::Protected, StandbyProgress::Current),
+        (Phase::Promoting, StandbyProgress::Unfenced("no nft".into())),
+        (
+            Phase::Expired(Time(3)),
+            StandbyProgress::Behind("full".into()),
+        ),
+    ];
+    let claims = states.map(|(phase, progress)| VolumeClaim {
+        moving: Some(Move {
+            id,
+            to: node,
+            phase: MovePhase::Copying,
+            progress: MoveProgress::Copied,
+            restore: None,
+            standby: Some(id),
+        }),
+        replication: Box::new(Replication {
+            standby: Some(Standby {
+                id,
+                node,
+                volumes: vec!["data".into()],
+                interval: 10,
+                pause: 2,
+                window: Some(60),
+                templates: 4,
+            }),
+            progress,
+            obstacle: Some("no quorum".into()),
+            protection: Protection { round: 5, phase },
+            was_protected: true,
+            source: Some(id),
+            dismissed: Some((id, node)),
+            promotion: Some(Promotion {
+                from: node,
+                epoch: 1,
+                at: Time(9),
+                snapshot: Some(Time(8)),
+            }),
+        }),
+        ..claim(ClaimState::Confirmed)
+    });
+    let requests = [
+        Request::Protect,
+        Request::Release(2),
+        Request::Expire(Time(3)),
+        Request::Decline,
+    ];
+    let mut found = Vec::from(requests.map(|request| CopyState::Lease(5, request)));
+    found.extend([
+        CopyState::Standby(id, StandbyProgress::Current),
+        CopyState::Dismissed(id),
+    ]);
+    let (stored, name) = (How::Stored(Encoding::Numbered), "data".into());
+    vec![
+        form(stored, "claims.standbys", &claims),
+        form(stored, "reports.standbys", &found),
+        form(How::Named, "writes.promote", &Write::PromoteVolume { name }),
+    ]
+}
+
 fn backups() -> Vec<Form> {
     let (id, node, name) = (JobId::from_bytes([0x3b; 16]), node_id(), || {
         "data".to_owned()
@@ -166,6 +235,7 @@ fn backups() -> Vec<Form> {
         phase: MovePhase::Copying,
         progress: MoveProgress::Copied,
         restore: Some((repository(), snapshot())),
+        standby: None,
     });
     *claim.backups = Backups {
         since: Some(Time(1)),
