@@ -2,8 +2,8 @@
 
 use crate::harness::programs::{program_images, programs};
 use crate::harness::{
-    Cluster, Net, Prerequisite::Program, Root, WSW, guest, image_tar, require, run, run_with_input,
-    until,
+    Cluster, Net, Node, Prerequisite::Program, Root, WSW, guest, image_tar, require, run,
+    run_with_input, until,
 };
 use crate::manual::search_path;
 use crate::manual_commands::README;
@@ -18,9 +18,45 @@ USER root
 RUN busybox ln -s /usr/lib/postgresql/*/bin/* /bin/; echo 'PGPASSWORD=$(cat $POSTGRES_PASSWORD_FILE) psql -U postgres -c "select 1" "$@"' | busybox sed '1i#!/bin/sh' > /bin/pg_isready; busybox chmod +x /bin/pg_isready
 RUN busybox mkdir -p /var/lib/postgresql/data && busybox chown web /var/lib/postgresql/data
 USER web
-ENV PGDATA=/var/lib/postgresql/data/db
-CMD ["sh", "-c", "[ -d $PGDATA ] || { /usr/lib/postgresql/*/bin/initdb -U postgres --no-locale --no-sync --wal-segsize=1 -A md5 --pwfile=$POSTGRES_PASSWORD_FILE && echo host all all all md5 >> $PGDATA/pg_hba.conf; }; exec /usr/lib/postgresql/*/bin/postgres -k /tmp -h '*' -c shared_buffers=16MB"]
+ENV PGDATA=/var/lib/postgresql/data/db PGHOST=/tmp
+CMD ["sh", "-c", "[ -d $PGDATA ] || { /usr/lib/postgresql/*/bin/initdb -U postgres --no-locale --no-sync --wal-segsize=1 --auth-host md5 --auth-local trust --pwfile=$POSTGRES_PASSWORD_FILE && echo host all all all md5 >> $PGDATA/pg_hba.conf; }; exec /usr/lib/postgresql/*/bin/postgres -k /tmp -h '*' -c shared_buffers=16MB"]
 "##;
+
+/// Builds the image `postgres:17` on a node.
+pub(crate) fn load_postgres(node: &Node) {
+    let [.., postgres] = program_images(node.directory());
+    node.line(&format!("load -q -i {}", postgres.display()))
+        .ok();
+    assert_eq!(
+        run_with_input(
+            &mut node.client(WSW.as_ref(), &["build", "-t", "postgres:17", "-"]),
+            POSTGRES
+        )
+        .1,
+        0
+    );
+}
+
+/// Runs a command of a page. True if the page shows its result, which it then waits for.
+pub(crate) fn run_line(node: &Node, directory: &Path, line: &str) -> bool {
+    let shell = || {
+        let mut shell = node.client(Path::new("bash"), &["-c", &format!("{line}\n")]);
+        run(shell
+            .current_dir(directory)
+            .env("PATH", search_path(&[Path::new(*WSW)]))
+            .env("no_proxy", "*"))
+    };
+    match line.split_once("# ").map(|it| it.1) {
+        Some("exits with 1") => assert_eq!(shell().code, 1),
+        Some(shown) => until(line, || {
+            Some(shell())
+                .filter(|it| it.code != 0 || !it.out.contains(shown))
+                .map_or(Ok(()), |it| Err(it.to_string()))
+        }),
+        None => drop(shell().ok()),
+    }
+    line.contains("# ")
+}
 
 #[test]
 fn readme_takes_a_project_to_https() {
@@ -55,17 +91,7 @@ fn application_is_deployed_backed_up_updated_and_rolled_back() {
     let cluster = Cluster::on(&net);
     net.hosts[0].enter_thread();
     let node = &cluster.manager;
-    let [.., postgres] = program_images(node.directory());
-    node.line(&format!("load -q -i {}", postgres.display()))
-        .ok();
-    assert_eq!(
-        run_with_input(
-            &mut node.client(WSW.as_ref(), &["build", "-t", "postgres:17", "-"]),
-            POSTGRES
-        )
-        .1,
-        0
-    );
+    load_postgres(node);
     node.line("tag eon01/infinite busybox").ok();
     let directory = tempfile::tempdir().unwrap();
     let backups = node.directory().join("backups").display().to_string();
@@ -81,23 +107,7 @@ fn application_is_deployed_backed_up_updated_and_rolled_back() {
         .flat_map(str::lines)
         .filter_map(|line| line.strip_prefix("    "))
     {
-        let shell = || {
-            let mut shell = node.client(Path::new("bash"), &["-c", &format!("{line}\n")]);
-            run(shell
-                .current_dir(&directory)
-                .env("PATH", search_path(&[Path::new(*WSW)]))
-                .env("no_proxy", "*"))
-        };
-        match line.split_once("# ").map(|it| it.1) {
-            Some("exits with 1") => assert_eq!(shell().code, 1),
-            Some(shown) => until(line, || {
-                Some(shell())
-                    .filter(|it| it.code != 0 || !it.out.contains(shown))
-                    .map_or(Ok(()), |it| Err(it.to_string()))
-            }),
-            None => drop(shell().ok()),
-        }
-        compared += usize::from(line.contains("# "));
+        compared += usize::from(run_line(node, directory.path(), line));
     }
     assert!(compared >= 5, "only {compared} results are shown");
     assert_eq!(

@@ -193,6 +193,7 @@ fn commands_of_all_pages_work_in_order() {
         ![
             README,
             crate::deploy_manual::PAGE,
+            crate::strict::failover::postgres::PAGE,
             crate::long::external::moving_manual::COMPOSE_PAGE,
         ]
         .contains(&name.as_str())

@@ -1,8 +1,10 @@
-//! Small file system for tests of full disks. Requires root.
+//! File systems for tests of full disks, snapshots and power cuts. Requires root.
 
 use super::leftovers::unmount_below;
+use super::{Prerequisite, Setup, run};
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Large enough for a node with a guest or two, and small enough to be filled quickly.
 const SIZE: &str = "size=48m";
@@ -51,6 +53,91 @@ impl SmallDisk {
 }
 
 impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        unmount_below(self.directory.path());
+    }
+}
+
+/// A data root whose directory `volumes` is a file system on a loop device.
+pub struct LoopDisk {
+    directory: tempfile::TempDir,
+}
+
+impl LoopDisk {
+    /// Prerequisite of a disk with `ext4`, `xfs` or `btrfs`.
+    pub fn available(kind: &'static str) -> Prerequisite<'static> {
+        let known = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
+        let has_it = known.split_whitespace().any(|it| it == kind);
+        match Path::new("/dev/loop-control").exists() && has_it {
+            true => Prerequisite::Program(if kind == "btrfs" {
+                "mkfs.btrfs"
+            } else {
+                "xfs_io"
+            }),
+            false => Prerequisite::Feature("loop device with this file system", false),
+        }
+    }
+
+    pub fn new(kind: &str, mebibytes: u64) -> Self {
+        let directory = tempfile::Builder::new().prefix("w").tempdir();
+        let disk = Self {
+            directory: directory.expect("there is a temporary directory"),
+        };
+        std::fs::create_dir_all(disk.volumes()).expect("the directory is writable");
+        let image = std::fs::File::create(disk.image()).and_then(|it| it.set_len(mebibytes << 20));
+        image.expect("the directory is writable");
+        run(Command::new(format!("mkfs.{kind}"))
+            .arg("-q")
+            .arg(disk.image()))
+        .ok();
+        disk.mount();
+        disk
+    }
+
+    fn image(&self) -> PathBuf {
+        self.directory.path().join("image")
+    }
+
+    pub fn volumes(&self) -> PathBuf {
+        self.directory.path().join("d/volumes")
+    }
+
+    fn mount(&self) {
+        run(Command::new("mount")
+            .args(["-o", "loop"])
+            .arg(self.image())
+            .arg(self.volumes()))
+        .ok();
+    }
+
+    /// Settings of a node with this data root.
+    pub fn setup(&self) -> Setup {
+        Setup {
+            data_root: Some(self.directory.path().join("d")),
+            ..Setup::default()
+        }
+    }
+
+    /// Drops all that is not synced, on ext4 or XFS. `end` ends the processes that use the disk.
+    pub fn cut_power(&self, end: impl FnOnce()) {
+        run(Command::new("xfs_io")
+            .args(["-x", "-c", "shutdown"])
+            .arg(self.volumes()))
+        .ok();
+        end();
+        super::until("the end of all access to the disk", || {
+            let done = run(Command::new("umount").arg(self.volumes()));
+            if done.code == 0 {
+                Ok(())
+            } else {
+                Err(done.err)
+            }
+        });
+        self.mount();
+    }
+}
+
+impl Drop for LoopDisk {
     fn drop(&mut self) {
         unmount_below(self.directory.path());
     }

@@ -210,6 +210,7 @@ impl Node {
             ("service update ", "service update -d "),
             ("service rollback ", "service rollback -d "),
             ("volume claim ", "volume claim -f "),
+            ("volume promote ", "volume promote -f "),
             ("volume restore ", "volume restore -f "),
             ("system prune", "system prune -f"),
         ];

@@ -60,7 +60,7 @@ pub use client::{Client, connect_from, has, lab};
 pub use cluster::{Cluster, load_everywhere};
 pub use command::{Follow, Run, run, run_for, run_with_input};
 pub use comparison::{Comparison, renamed};
-pub use disk::SmallDisk;
+pub use disk::{LoopDisk, SmallDisk};
 pub use dns_server::DnsServer;
 pub use emulation::Architecture;
 pub use guests::{foreign, foreign_guest, guest, guest_path, image_tar, large_guest, module, wat};

@@ -10,5 +10,5 @@ mod gateway_servers;
 mod oci_clients;
 mod overlay_stack;
 mod problems_routes;
-mod volume_postgres;
+pub mod volume_postgres;
 mod volume_servers;

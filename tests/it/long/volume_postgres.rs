@@ -7,14 +7,12 @@ use crate::harness::{
 use std::path::Path;
 
 /// Begins each script.
-const ENVIRONMENT: &str = "export PATH=$(echo /usr/lib/postgresql/*/bin):$PATH PGHOST=/tmp PGDATABASE=postgres PGDATA=/data/db;";
+pub(crate) const ENVIRONMENT: &str = "export PATH=$(echo /usr/lib/postgresql/*/bin):$PATH PGHOST=/tmp PGDATABASE=postgres PGDATA=/data/db;";
 /// A server that was killed has left the process id that its successor has, too.
-const SERVER: &str = "[ -d $PGDATA ] || initdb --auth=trust --no-locale --wal-segsize=1; busybox rm -f $PGDATA/postmaster.pid; exec postgres -k /tmp -h '' -c shared_buffers=16MB -c max_wal_size=16MB";
+pub(crate) const SERVER: &str = "[ -d $PGDATA ] || initdb --auth=trust --no-locale --wal-segsize=1; busybox rm -f $PGDATA/postmaster.pid; exec postgres -k /tmp -h '' -c shared_buffers=16MB -c max_wal_size=16MB";
 
-/// A drained manager and two workers, with the service `db` on the volume `data`.
-fn database() -> Cluster {
-    let cluster = Cluster::of(2);
-    cluster.set_heartbeat("5s");
+/// Leaves only the first of two workers active, and gives it the volume `data`.
+pub(crate) fn prepare(cluster: &Cluster) {
     cluster.set_availability(&cluster.manager, "drain");
     cluster.set_availability(&cluster.workers[1], "pause");
     let [.., image] = program_images(cluster.manager.directory());
@@ -24,6 +22,13 @@ fn database() -> Cluster {
     }
     cluster.workers[0].line("volume create data").ok();
     std::os::unix::fs::chown(cluster.workers[0].volume("data"), Some(33), None).unwrap();
+}
+
+/// A drained manager and two workers, with the service `db` on the volume `data`.
+fn database() -> Cluster {
+    let cluster = Cluster::of(2);
+    cluster.set_heartbeat("5s");
+    prepare(&cluster);
     let create = "service create -d --name db --restart-delay 100ms --mount source=data,target=/data shop/postgres sh -c";
     cluster
         .manager
@@ -37,7 +42,7 @@ fn database() -> Cluster {
     cluster
 }
 
-fn script(node: &Node, container: &str, script: &str) -> std::process::Command {
+pub(crate) fn script(node: &Node, container: &str, script: &str) -> std::process::Command {
     let script = format!("{ENVIRONMENT} {script}");
     node.client(
         Path::new(*crate::harness::WSW),
@@ -46,7 +51,7 @@ fn script(node: &Node, container: &str, script: &str) -> std::process::Command {
 }
 
 /// Waits until a container of the node answers, and returns its id.
-fn server(node: &Node, filter: &str) -> String {
+pub(crate) fn server(node: &Node, filter: &str) -> String {
     until("the server", || {
         let id = node
             .line(&format!("ps -q --filter name={filter}"))

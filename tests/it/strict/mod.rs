@@ -20,6 +20,7 @@ mod crash;
 pub mod deploy;
 mod deploy_data;
 mod downgrade;
+pub mod failover;
 mod faults_links;
 mod faults_managers;
 mod faults_nodes;

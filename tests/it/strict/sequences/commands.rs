@@ -6,7 +6,8 @@
 use super::operator::{File, NAMES, Operator, PATIENCE, Service, VOLUMES};
 use crate::harness::git::{GitServer, Repository};
 use crate::harness::project::FAST;
-use crate::harness::{WAIT_TIMEOUT, until};
+use crate::harness::{WAIT_TIMEOUT, run, until, within};
+use crate::strict::failover::standby_copies;
 use std::time::Duration;
 
 /// Weight and effect.
@@ -45,6 +46,8 @@ pub const COMMANDS: &[Command] = &[
     (2, run_once),
     (2, export_and_import),
     (1, withdraw_grant),
+    (1, other_standbys),
+    (3, promote),
 ];
 
 pub const FAULTS: &[Command] = &[(12, |_| {}), (2, cut), (2, kill_daemon), (1, lose_power)];
@@ -257,6 +260,64 @@ fn move_volume(it: &mut Operator) {
         &format!("volume move -q {} {id}", VOLUMES[volume]),
         patience,
     );
+}
+
+fn other_standbys(it: &mut Operator) {
+    it.file.has_standbys = !it.file.has_standbys;
+    deploy(it, it.file);
+}
+
+/// A promotion may lose writes. So the operator stops the services, and promotes only a copy with all files.
+fn promote(it: &mut Operator) {
+    let name = VOLUMES[it.dice.below(2)];
+    assert_ne!(it.wsw(&format!("volume promote {name}")).code, 0);
+    it.gather_nodes();
+    let claims = it.list("/wsw/volumes");
+    let claim = claims
+        .iter()
+        .find(|claim| claim["Name"] == name && claim["Standby"]["State"] == "current");
+    let number = |id: &serde_json::Value| (0..3).find(|node| *id == it.node(*node).id());
+    let nodes =
+        claim.and_then(|claim| number(&claim["NodeID"]).zip(number(&claim["Standby"]["NodeID"])));
+    let Some((home, standby)) = nodes.filter(|(home, _)| *home > 0) else {
+        return;
+    };
+    let on_all = |it: &Operator, verb: &str| {
+        for service in it.list("/services") {
+            let name = service["Spec"]["Name"]
+                .as_str()
+                .filter(|name| name.starts_with("app_"));
+            name.map(|name| it.wsw(&format!("service {verb} -d {name}")));
+        }
+    };
+    on_all(it, "stop");
+    let is_whole = |it: &Operator| {
+        let copies = standby_copies(it.node(standby), name);
+        let mut diff = std::process::Command::new("diff");
+        copies.len() == 1
+            && run(diff
+                .arg("-rq")
+                .arg(&copies[0])
+                .arg(it.node(home).volume(name)))
+            .code
+                == 0
+    };
+    within(PATIENCE, || {
+        it.node(home)
+            .line("ps -q --filter name=app_")
+            .out
+            .is_empty()
+            && is_whole(it)
+    });
+    it.note(&format!("node {home} loses power"));
+    it.node_mut(home).lose_power();
+    let is_down =
+        |claim: &serde_json::Value| claim["Name"] == name && claim["Status"] == "node down";
+    if is_whole(it) && within(PATIENCE, || it.list("/wsw/volumes").iter().any(is_down)) {
+        it.wsw(&format!("volume promote -fq {name}"));
+    }
+    it.node_mut(home).restart();
+    on_all(it, "start");
 }
 
 fn leave_and_join(it: &mut Operator) {

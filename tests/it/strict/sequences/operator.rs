@@ -45,6 +45,7 @@ pub struct File {
     /// Each step changes the subnet of the network or its name, in turn.
     pub network: u8,
     pub secret: u32,
+    pub has_standbys: bool,
 }
 
 impl File {
@@ -86,7 +87,10 @@ impl File {
             text += &service("helper", Service::default(), &keys).replace("*fast", &settings);
         }
         // The tests share a slow machine.
-        let labels = "wsw.volume.backup.pause: 1m";
+        let standby = if self.has_standbys { "1s" } else { "off" };
+        let labels = format!(
+            "wsw.volume.backup.pause: 1m, wsw.volume.standby: '{standby}', wsw.volume.standby.pause: 1m"
+        );
         let (name, subnet, secret) = (self.network / 2, self.network.div_ceil(2) % 2, self.secret);
         format!(
             "services:\n{text}secrets: {{word: {{content: '{secret}'}}}}
@@ -163,6 +167,7 @@ impl Operator {
             project: Project::new(""),
             file: File {
                 replicas: 1,
+                has_standbys: true,
                 ..File::default()
             },
             dice: Mutator::new(0),
