@@ -50,7 +50,8 @@ impl Snapshot {
     }
 
     /// Records a source to which nothing writes, and clones the files that have changed into an empty
-    /// directory. `earlier` is the snapshot of the sender's last pass. An error of `check` ends it. A source with too many files is [`ErrorKind::Unsupported`].
+    /// directory. `earlier` is the snapshot of the sender's last pass. An error of `check` ends it. A source
+    /// with too many files is [`ErrorKind::Unsupported`].
     pub fn of_clones(
         (sender, earlier): (&Sender, Option<&Self>),
         directory: PathBuf,
@@ -85,15 +86,22 @@ impl Snapshot {
         self.directory.join(format!("{device}-{inode}"))
     }
 
+    /// A clone must have exactly what its pass reads: the next pass leaves out the blocks that it shares. A
+    /// writer that is no task is not paused, and may have appended to the file since its status was read.
     fn clone_file(&self, node: &Node) -> io::Result<()> {
         let path = self.clone_path(node.identity().file);
-        let clone = File::options()
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .mode(0o600)
-            .open(path)?;
-        Ok(rustix::fs::ioctl_ficlone(clone, node.content()?)?)
+        let mut options = File::options();
+        let clone = match options.write(true).create_new(true).mode(0o600).open(path) {
+            // The pass reads a file with several names by the first one.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => return Ok(()),
+            opened => opened?,
+        };
+        rustix::fs::ioctl_ficlone(&clone, node.content()?)?;
+        let size = node.status.st_size as u64;
+        match clone.metadata()?.len() == size {
+            true => Ok(()),
+            false => clone.set_len(size),
+        }
     }
 
     /// Opens a file of the snapshot, if that has its content.
