@@ -105,21 +105,6 @@ pub fn is_homeless(view: &Store, claim: &VolumeClaim) -> bool {
     view.node(&claim.node).is_none() || view.is_down(&claim.node) || claim.state == ClaimState::Lost
 }
 
-/// Returns the error with which a promotion would be refused.
-pub fn check_promotion(view: &Store, name: &str) -> wsw_api::Result<()> {
-    crate::control::volume::promote(view, name).map(drop)
-}
-
-/// Returns the node of the standby, unless that is known to have no copy, or a node has a newer one.
-pub fn with_copy(view: &Store, claim: &VolumeClaim) -> Option<NodeId> {
-    let own = &claim.replication;
-    (own.node()).filter(|node| {
-        own.progress != StandbyProgress::Copying
-            && !crate::strays::is_outdated(view, claim)
-            && view.node(node).is_some()
-    })
-}
-
 /// Returns the reason why the standby's copy is not current, if it should be.
 pub fn behind(view: &Store, claim: &VolumeClaim) -> Option<String> {
     let node = claim.replication.node()?;
@@ -138,7 +123,7 @@ pub fn unprotected(view: &Store, claim: &VolumeClaim) -> Option<String> {
     let has_window = own.standby.as_ref().is_some_and(|it| it.window.is_some());
     match &own.progress {
         _ if own.protection.phase != Phase::Unprotected => None,
-        _ if is_homeless(view, claim) && with_copy(view, claim).is_some() => {
+        _ if is_homeless(view, claim) && view.standby_with_copy(claim).is_some() => {
             Some("it takes over only after `wsw volume promote`".into())
         }
         _ if !has_window => own.obstacle.clone(),

@@ -20,11 +20,6 @@ pub fn best(view: &Store, claim: &VolumeClaim) -> Option<(NodeId, Kinship)> {
     Some((node, kinship))
 }
 
-/// True if a node has a newer copy than the claim names, or may have one that it has not reported yet.
-pub fn is_outdated(view: &Store, claim: &VolumeClaim) -> bool {
-    !view.awaited_nodes().is_empty() || matches!(best(view, claim), Some((_, Kinship::Newer)))
-}
-
 /// Describes a stray copy, and the command that takes it. That names the node's ID, because a node that
 /// has joined again is listed twice with its host name.
 pub(crate) fn offer(view: &Store, name: &str, (node, kinship): (NodeId, Kinship)) -> String {
@@ -96,6 +91,6 @@ pub fn is_superseded(view: &Store, stray: &StrayCopy) -> bool {
         let home = view.node(&claim.node);
         stray.is_superseded_by(claim)
             && home.is_some_and(|home| home.status.state == NodeState::Ready)
-            && !is_outdated(view, claim)
+            && !view.is_outdated(claim)
     })
 }

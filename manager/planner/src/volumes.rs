@@ -4,7 +4,7 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::{Store, kept, standbys, strays};
+use crate::{Store, kept, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
@@ -257,7 +257,7 @@ pub fn is_displaced(view: &Store, task: &Task) -> bool {
         claims.any(|claim| {
             claim.is_fenced()
                 || (claim.state != ClaimState::Reserved && Some(claim.node) != task.node)
-                || (task.status.state < TaskState::Running && strays::is_outdated(view, claim))
+                || (task.status.state < TaskState::Running && view.is_outdated(claim))
         })
     })
 }
@@ -316,7 +316,7 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     }
     let (node, has_standby) = (
         view.node(&claim.node),
-        standbys::with_copy(view, claim).is_some(),
+        view.standby_with_copy(claim).is_some(),
     );
     let stray = stray.filter(|(_, kinship)| !has_standby || *kinship >= Kinship::Same);
     let why = match node.map(|node| (node.status.state, node.spec.availability)) {

@@ -26,7 +26,7 @@ pub(crate) mod service_volumes;
 mod sources;
 mod swarm_backups;
 mod validate;
-pub(crate) mod volume;
+mod volume;
 
 #[cfg(test)]
 mod tests;
@@ -41,6 +41,7 @@ pub use cluster::check as check_cluster;
 pub(crate) use delivery::check_tag;
 pub use node::check_demotion;
 pub use sources::secret_of_source;
+pub use volume::check_promotion;
 
 /// Guards and changes for the log, and the answer for the caller once they are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]

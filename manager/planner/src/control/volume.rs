@@ -74,7 +74,7 @@ pub(super) fn claim(
     // The claim would begin an empty volume, and end the standby that has the only copy.
     let is_empty =
         standbys::is_homeless(view, &old) && view.strays_of(name).all(|(holder, _)| holder != node);
-    let standby = standbys::with_copy(view, &old);
+    let standby = view.standby_with_copy(&old);
     if let Some(standby) = standby.filter(|it| *it == node || (is_empty && !view.is_down(it))) {
         return Err(Error::conflict(format!(
             "{} is the standby of volume {name}; use its copy with `wsw volume promote {name}`",
@@ -115,7 +115,12 @@ pub(super) fn move_to(
     )
 }
 
-pub(crate) fn promote(view: &Store, name: &str) -> Result<Decision> {
+/// Returns the error with which a promotion would be refused.
+pub fn check_promotion(view: &Store, name: &str) -> Result<()> {
+    promote(view, name).map(drop)
+}
+
+pub(super) fn promote(view: &Store, name: &str) -> Result<Decision> {
     begun(
         "promote",
         name,
@@ -188,9 +193,7 @@ pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
     let homed = view.volume_claims_on(node);
     let homed = homed.filter(|claim| match claim.node == *node {
         true => claim.has_data(),
-        false => {
-            standbys::is_homeless(view, claim) && standbys::with_copy(view, claim) == Some(*node)
-        }
+        false => standbys::is_homeless(view, claim) && view.standby_with_copy(claim) == Some(*node),
     });
     let strays = view.strays_on(node).iter().filter(|stray| {
         let claim = view.volume_claim(&stray.name).map(|it| &**it);

@@ -57,7 +57,7 @@ fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
     match claim {
         _ if claim.backups.running.is_some() => Some("a backup is in progress".into()),
         _ if claim.moving.is_some() => Some("it is moving".into()),
-        _ if claim.state != ClaimState::Confirmed || crate::strays::is_outdated(view, claim) => {
+        _ if claim.state != ClaimState::Confirmed || view.is_outdated(claim) => {
             Some("it is not ready; see `wsw volume ls --cluster`".into())
         }
         _ => home_trouble(view, &claim.node),

@@ -10,7 +10,7 @@ use super::loops::Input;
 use super::nodes::Table;
 use super::work::Work;
 use crate::volumes::{self, Mounted, node_name};
-use crate::{Mint, Store, strays};
+use crate::{Mint, Store};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ impl Group<'_> {
             if claim.moving.is_some() || claim.replication.protection.is_promoting() {
                 return Err(format!("volume {name} is moving already"));
             }
-            if claim.state != ClaimState::Confirmed || strays::is_outdated(self.view, claim) {
+            if claim.state != ClaimState::Confirmed || self.view.is_outdated(claim) {
                 return Err(format!(
                     "volume {name} is not ready; see `wsw volume ls --cluster`"
                 ));

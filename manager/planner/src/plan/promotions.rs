@@ -10,7 +10,7 @@ use super::loops::Input;
 use super::moves::{arrive, home_trouble, piece, put};
 use super::nodes::Table;
 use crate::volumes::node_name;
-use crate::{Mint, Store, standbys, strays};
+use crate::{Mint, Store, standbys};
 use std::collections::BTreeSet;
 use wsw_api::entry::Change;
 use wsw_api::time::Time;
@@ -67,7 +67,7 @@ pub(crate) fn request(view: &Store, claim: &VolumeClaim) -> Result<Vec<Change>, 
     }
     if all
         .iter()
-        .any(|it| it.moving.is_some() || strays::is_outdated(view, it))
+        .any(|it| it.moving.is_some() || view.is_outdated(it))
     {
         return Err("it is not ready; see `wsw volume ls --cluster`".into());
     }
@@ -107,7 +107,7 @@ fn fails_over(view: &Store, claim: &VolumeClaim, standby: &Standby) -> bool {
     let is_protected = |claim: &VolumeClaim| {
         claim.replication.protection.phase == Phase::Protected
             && claim.moving.is_none()
-            && !strays::is_outdated(view, claim)
+            && !view.is_outdated(claim)
     };
     if !is_protected(claim) || home_trouble(view, &claim.node).is_none() {
         return false;

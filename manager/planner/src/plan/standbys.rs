@@ -11,7 +11,7 @@ use super::moves::{piece, put};
 use super::nodes::{Row, Table};
 use super::work::Work;
 use crate::volumes::node_name;
-use crate::{Mint, Store, standbys, strays};
+use crate::{Mint, Store, standbys};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::feature::Feature;
 use wsw_api::id::{JobId, NodeId, ServiceId};
@@ -108,7 +108,7 @@ impl<'a> Group<'a> {
                 claim.state == ClaimState::Confirmed
                     && claim.moving.is_none()
                     && !claim.replication.protection.is_promoting()
-                    && !strays::is_outdated(self.view, claim)
+                    && !self.view.is_outdated(claim)
             })
     }
 

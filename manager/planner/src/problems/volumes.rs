@@ -1,7 +1,7 @@
 //! Problems of claimed volumes, and of backups.
 
 use super::Problem;
-use crate::{Store, backups, standbys, strays, volumes};
+use crate::{Store, backups, strays, volumes};
 use std::cell::LazyCell;
 use wsw_api::problem::{Kind, Object};
 use wsw_api::spec::Availability;
@@ -31,7 +31,7 @@ pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
             return ("Let the volume's node take tasks again".into(), fix);
         }
         best if best.is_none_or(|(_, kinship)| kinship < Kinship::Same)
-            && standbys::with_copy(view, claim).is_some() =>
+            && view.standby_with_copy(claim).is_some() =>
         {
             (
                 "use the copy of its standby",

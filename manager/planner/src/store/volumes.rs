@@ -9,7 +9,8 @@ use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{
-    CopyState, MoveProgress, StrayCopy, SwarmBackups, VolumeClaim, VolumeReport, settings,
+    CopyState, Kinship, MoveProgress, StandbyProgress, StrayCopy, SwarmBackups, VolumeClaim,
+    VolumeReport, settings,
 };
 
 impl Store {
@@ -135,6 +136,23 @@ impl Store {
         self.volumes.insert(name.to_owned(), new);
     }
 
+    /// True if a node has a newer copy than the claim names, or may have one that it has not reported yet.
+    pub(crate) fn is_outdated(&self, claim: &VolumeClaim) -> bool {
+        let mut strays = self.strays_of(&claim.name);
+        !self.awaited_nodes().is_empty()
+            || strays.any(|(_, stray)| stray.kinship(Some(claim)) == Kinship::Newer)
+    }
+
+    /// Returns the node of the standby, unless that is known to have no copy, or a node has a newer one.
+    pub(crate) fn standby_with_copy(&self, claim: &VolumeClaim) -> Option<NodeId> {
+        let own = &claim.replication;
+        (own.node()).filter(|node| {
+            own.progress != StandbyProgress::Copying
+                && !self.is_outdated(claim)
+                && self.node(node).is_some()
+        })
+    }
+
     pub(super) fn report_volume(
         &mut self,
         node: NodeId,
@@ -144,7 +162,7 @@ impl Store {
         let claim = self.volume_claim(&row.name);
         // A restored swarm may not know of a failover. Its old home must stay fenced.
         let is_held = |claim: &VolumeClaim| {
-            matches!(row.found, CopyState::Lease(..)) && crate::strays::is_outdated(self, claim)
+            matches!(row.found, CopyState::Lease(..)) && self.is_outdated(claim)
         };
         if let Some(claim) = claim.filter(|claim| claim.accepts(node, row) && !is_held(claim)) {
             let new = claim.after(&row.found).map(Arc::new);

@@ -12,7 +12,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::volume::Repository;
 use wsw_engine_types::volume::ClusterVolume;
-use wsw_planner::{Store, access, backups, standbys, volumes};
+use wsw_planner::{Store, access, backups, control, volumes};
 
 /// `GET /wsw/volumes`.
 pub async fn list(call: Call) -> Answer {
@@ -60,7 +60,7 @@ pub async fn promote(call: Call) -> Answer {
     let (store, name) = (view(&call).await?, call.name.clone());
     store.require(Feature::Standbys)?;
     if !call.query.flag("force") {
-        standbys::check_promotion(&store, &name)?;
+        control::check_promotion(&store, &name)?;
         return Err(ApiError::invalid(
             "force: a promotion may lose writes; confirm it",
         ));

@@ -26,8 +26,8 @@ fn copy_files(from: &Path, to: &Path) {
 impl Pair {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        fs::create_dir(directory.path().join("home")).unwrap();
-        let database = Connection::open(directory.path().join("home/a.db")).unwrap();
+        fs::create_dir(directory.path().join("source")).unwrap();
+        let database = Connection::open(directory.path().join("source/a.db")).unwrap();
         let schema = "PRAGMA journal_mode=WAL; PRAGMA synchronous=OFF; PRAGMA cache_size=2; CREATE TABLE t (b)";
         database.execute_batch(schema).unwrap();
         let mut pair = Self {
@@ -49,7 +49,7 @@ impl Pair {
     }
 
     fn replicate(&mut self) {
-        let (home, standby) = (self.path("home"), self.path("standby"));
+        let (home, standby) = (self.path("source"), self.path("standby"));
         match self.positions.take_commits(&home).unwrap() {
             Some(all) => (all.iter())
                 .for_each(|(name, at, bytes)| append(&standby, name, *at, bytes).unwrap()),
@@ -115,7 +115,7 @@ fn a_commit_that_is_half_written_is_sent_when_it_is_whole() {
     let log = File::options()
         .read(true)
         .write(true)
-        .open(pair.path("home/a.db-wal"))
+        .open(pair.path("source/a.db-wal"))
         .unwrap();
     let (at, mut end) = (log.metadata().unwrap().len() - 100, [0; 100]);
     log.read_exact_at(&mut end, at).unwrap();
@@ -132,7 +132,7 @@ fn corrupted_logs_and_links_do_no_harm() {
     let mut pair = Pair::new();
     pair.run("INSERT INTO t VALUES (1)");
     let (home, log) = (pair.path("copy"), pair.path("copy/a.db-wal"));
-    copy_files(&pair.path("home"), &home);
+    copy_files(&pair.path("source"), &home);
     let (valid, mut mutator) = (fs::read(&log).unwrap(), Mutator::new(1));
     for _ in cases(500) {
         let bytes = mutator.mutant(&valid);
@@ -143,9 +143,9 @@ fn corrupted_logs_and_links_do_no_harm() {
         }
     }
     fs::remove_file(&log).unwrap();
-    std::os::unix::fs::symlink(pair.path("home/a.db-wal"), &log).unwrap();
+    std::os::unix::fs::symlink(pair.path("source/a.db-wal"), &log).unwrap();
     assert_eq!(pair.positions.take_commits(&home).unwrap(), None);
-    for name in ["a.db-wal", "../home/a.db-wal", "missing"] {
+    for name in ["a.db-wal", "../source/a.db-wal", "missing"] {
         assert!(append(&home, name, 0, b"x").is_err(), "{name}");
     }
 }
