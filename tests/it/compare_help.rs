@@ -151,6 +151,7 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("volume", "restore"),
     ("volume", "snapshots"),
     ("volume", "move"),
+    ("volume", "promote"),
     ("volume", "release"),
     ("service", "exec"),
     ("service", "stats"),
