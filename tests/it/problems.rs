@@ -45,6 +45,8 @@ fn every_kind_has_a_test() {
         include_str!("recovery.rs"),
         include_str!("strict/sources.rs"),
         include_str!("strict/followed_tags.rs"),
+        include_str!("strict/failover/leases.rs"),
+        include_str!("strict/failover/standbys.rs"),
     ]
     .concat();
     for kind in Kind::ALL {
