@@ -150,7 +150,7 @@ mod long {
         within(
             home,
             &format!(
-                "pgbench -i -q -I dtGp -s {} && psql -c checkpoint",
+                "PGOPTIONS=--jit=off pgbench -i -q -I dtGp -s {} && psql -c checkpoint",
                 sized(1, 340)
             ),
         );
