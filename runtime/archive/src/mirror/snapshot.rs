@@ -211,7 +211,12 @@ impl Sender {
             let shared = |(earlier, shared): (&Snapshot, SharedRanges)| {
                 Some(shared(&earlier.open(path, file).ok()?, content))
             };
-            earlier.and_then(shared).unwrap_or_default()
+            let shared = earlier.and_then(shared).unwrap_or_default();
+            // A snapshot has no cached pages, and the blocks around the changed ones are not needed.
+            if !shared.is_empty() {
+                let _ = rustix::fs::fadvise(content, 0, None, rustix::fs::Advice::Random);
+            }
+            shared
         };
         let sent = match &snapshot.cloned {
             None => {
