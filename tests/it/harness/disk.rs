@@ -110,6 +110,14 @@ impl LoopDisk {
         .ok();
     }
 
+    /// Makes it more like a real disk: its blocks are not cached a second time, in its image.
+    pub fn bypass_cache(&self) {
+        let mut find = Command::new("findmnt");
+        let device = run(find.args(["-n", "-o", "SOURCE"]).arg(self.volumes())).ok();
+        // Not every file system below it can.
+        run(Command::new("losetup").args(["--direct-io=on", device.trim()]));
+    }
+
     /// Settings of a node with this data root.
     pub fn setup(&self) -> Setup {
         Setup {

@@ -41,7 +41,10 @@ mod long {
     use super::*;
     use crate::harness::{Follow, LoopDisk, Node, run, sized, until_value};
     use crate::long::volume_postgres::{ENVIRONMENT, SERVER, prepare, script, server};
-    use std::time::Instant;
+    use std::path::Path;
+    use std::process::Command;
+    use std::sync::mpsc::RecvTimeoutError;
+    use std::time::{Duration, Instant};
 
     const CHECK: &str = "pg_amcheck --install-missing --heapallindexed && psql -At -c 'select count(*) > 0 and sum(delta) = (select sum(abalance) from pgbench_accounts) from pgbench_history'";
 
@@ -130,43 +133,67 @@ mod long {
         promoted_copies_pass_amcheck("btrfs", sized(2, 33));
     }
 
-    /// Prints the transactions a second before, with and after a standby. It asserts no figure.
+    /// Does the work while Btrfs makes a snapshot every 10 s and deletes the one before, without wsw.
+    fn beside_snapshots<T>(volumes: &Path, work: impl FnOnce() -> T) -> T {
+        let btrfs = |verb: &str, paths: &[&Path]| {
+            run(Command::new("btrfs").args(["subvolume", verb]).args(paths)).ok()
+        };
+        let (working, done) = std::sync::mpsc::channel::<()>();
+        std::thread::scope(|scope| {
+            scope.spawn(move || {
+                let [mut new, mut old] = [".one", ".other"].map(|name| volumes.join(name));
+                btrfs("snapshot", &[volumes, &old]);
+                while done.recv_timeout(Duration::from_secs(10)) == Err(RecvTimeoutError::Timeout) {
+                    btrfs("snapshot", &[volumes, &new]);
+                    btrfs("delete", &[&old]);
+                    std::mem::swap(&mut new, &mut old);
+                }
+                btrfs("delete", &[&old]);
+            });
+            let _working = working;
+            work()
+        })
+    }
+
+    /// Prints the transactions a second before, with and after a standby, and those with the file system's
+    /// snapshots alone. It asserts no figure.
     fn measure(kind: &'static str) {
         require!(Root, programs(), LoopDisk::available(kind));
-        crate::harness::multiply_limits(sized(1, 6));
+        crate::harness::multiply_limits(sized(1, 8));
         let command = SERVER
             .replace("shared_buffers=16MB", "shared_buffers=128MB")
             .replace("max_wal_size=16MB", "max_wal_size=1GB");
-        let (cluster, _disks) = database(
+        let (cluster, disks) = database(
             kind,
             sized(2_048, 16_384),
             &command.replace(" --wal-segsize=1", ""),
         );
+        disks.iter().for_each(LoopDisk::bypass_cache);
         let (manager, [home, standby]) = (&cluster.manager, &cluster.workers[..]) else {
             unreachable!()
         };
         cluster.set_heartbeat("20s");
-        // A scale of 340 makes 5 GiB.
+        // A scale of 340 makes 5 GiB. Without the step `v`, autovacuum would rewrite them during the runs.
+        let scale = sized(1, 340);
         within(
             home,
-            &format!(
-                "PGOPTIONS=--jit=off pgbench -i -q -I dtGp -s {} && psql -c checkpoint",
-                sized(1, 340)
-            ),
+            &format!("PGOPTIONS=--jit=off pgbench -i -q -I dtGvp -s {scale} && psql -c checkpoint"),
         );
         let rate = || {
-            let report = within(home, &format!("pgbench -n -c 4 -T {}", sized(2, 40)));
+            let report = within(home, &format!("pgbench -n -c 4 -T {}", sized(2, 30)));
             let (_, rest) = report.split_once("tps = ").unwrap();
             rest.split(' ').next().unwrap().parse::<f64>().unwrap()
         };
+        let rates = |count| Vec::from_iter((0..sized(1, count)).map(|_| rate()));
         // The first run fills the caches.
         rate();
-        let mut without = vec![rate()];
+        let mut without = rates(2);
+        let alone = (kind == "btrfs").then(|| beside_snapshots(&disks[0].volumes(), || rates(3)));
         let update = "service update -d --label-add wsw.volume.standby.pause=1m --label-add wsw.volume.standby=10s db";
         manager.line(update).ok();
         wait_snapshot(manager, "data");
         let measured = |_| (rate(), println!("{}", manager.claim("data")["Standby"])).0;
-        let mut with = Vec::from_iter((0..sized(1, 3)).map(measured));
+        let with = Vec::from_iter((0..sized(1, 3)).map(measured));
         manager
             .line("service update -d --label-add wsw.volume.standby=off db")
             .ok();
@@ -175,14 +202,20 @@ mod long {
             || entries(standby, "."),
             Vec::is_empty,
         );
-        without.extend((0..sized(0, 2)).map(|_| rate()));
-        [&mut with, &mut without]
-            .into_iter()
-            .for_each(|all| all.sort_by(f64::total_cmp));
-        let ratio = with[with.len() / 2] / without[with.len() / 2];
-        println!(
-            "{kind}: with a standby {with:.0?}, without {without:.0?}; ratio of medians {ratio:.2}"
-        );
+        without.extend(rates(2));
+        let median = |all: &[f64]| {
+            let mut all = all.to_vec();
+            all.sort_by(f64::total_cmp);
+            all[(all.len() - 1) / 2].midpoint(all[all.len() / 2])
+        };
+        for (what, own) in [("a standby", Some(with)), ("snapshots alone", alone)] {
+            if let Some(own) = own {
+                let ratio = median(&own) / median(&without);
+                println!(
+                    "{kind}: with {what} {own:.0?}, without {without:.0?}; ratio of medians {ratio:.2}"
+                );
+            }
+        }
         drop(cluster);
     }
 
