@@ -73,6 +73,8 @@ pub(super) struct AssignmentSet {
     /// the other one is, too.
     routes_at: Time,
     networks_at: Time,
+    /// Raft index at which the tables were last sent.
+    tables_index: u64,
 }
 
 /// Task that the worker has.
@@ -102,6 +104,7 @@ impl AssignmentSet {
             gateway_seen: None,
             routes_at: Time(0),
             networks_at: Time(0),
+            tables_index: 0,
         }
     }
 
@@ -222,6 +225,7 @@ impl AssignmentSet {
             self.tables(tables, &node, &mut frames);
             self.networks
                 .send_all(&mut tables.networks, &node, &mut frames);
+            self.tables_index = view.index();
             self.routes_at = ROUTES.next_moment(now, view.node_count());
             self.networks_at = NETWORKS.next_moment(now, view.node_count());
         }
@@ -299,6 +303,12 @@ impl AssignmentSet {
         let known = self.tasks.insert(task.id, news);
         if known.is_none() {
             self.dependencies.add(view, task, frames);
+            // A task can start within the interval, and its user then expects its ports to be open.
+            let service = view.service(&task.service);
+            if service.is_some_and(|it| !it.ports.is_empty() && it.meta.version > self.tables_index)
+            {
+                self.routes_at = Time(0);
+            }
         }
         if known.is_none_or(|known| known.addresses != addresses) {
             for own in &addresses {

@@ -166,3 +166,19 @@ fn assignments_need_no_look_at_other_sessions() {
     let next = now.after(100 * MILLISECOND);
     assert_eq!(desk.sessions.pending(next).len(), 3);
 }
+
+#[test]
+fn new_ports_come_with_the_first_task() {
+    let (mut desk, _) = published();
+    let mut wanted = spec("shop", NODES);
+    wanted.endpoint.ports = vec![PortConfig {
+        target: 80,
+        published: 8081,
+        ..PortConfig::default()
+    }];
+    let shop = desk.world.create(wanted);
+    desk.all_touched();
+    let frames = desk.frames(1);
+    let mut rows = frames.iter().flat_map(|frame| &frame.endpoints);
+    assert!(rows.any(|row| row.service == shop));
+}
