@@ -48,6 +48,7 @@ impl Agenda {
         self.dirty.nodes.extend(&touched.nodes);
         self.dirty.capacity |= touched.capacity;
         self.dirty.payloads |= !touched.payloads.is_empty();
+        self.dirty.claims.extend(touched.claims.iter().cloned());
         self.dirty.volumes |= touched.volume_homes;
         // The history limit is a setting of the cluster.
         self.dirty.all |= touched.cluster;

@@ -4,8 +4,9 @@
 //! Never: changes a claim (`plan/backups.rs`).
 
 use crate::Store;
-use crate::volumes::Mounted;
+use crate::volumes::{self, Mounted};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::id::ServiceId;
 use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
@@ -50,10 +51,30 @@ pub(crate) fn has_labels(service: &Service) -> bool {
 
 /// Finds all configured volumes. Of several services that have settings for one, the oldest counts.
 pub fn configured(view: &Store) -> BTreeMap<&str, Configured<'_>> {
+    configured_among(view, view.all_services(), view.volume_claims())
+}
+
+/// Finds the configured ones among some claims and those that are [connected](volumes::connected) with them.
+/// Also returns all of these claims.
+pub(crate) fn configured_around<'a>(
+    view: &'a Store,
+    names: Vec<&'a str>,
+) -> (BTreeMap<&'a str, Configured<'a>>, Vec<&'a Arc<VolumeClaim>>) {
+    let (names, services) = volumes::connected(view, names);
+    let claims = Vec::from_iter(names.iter().filter_map(|name| view.volume_claim(name)));
+    let services = services.iter().filter_map(|id| view.service(id));
+    let found = configured_among(view, services, claims.iter().copied());
+    (found, claims)
+}
+
+fn configured_among<'a>(
+    view: &'a Store,
+    services: impl Iterator<Item = &'a Arc<Service>>,
+    claims: impl Iterator<Item = &'a Arc<VolumeClaim>>,
+) -> BTreeMap<&'a str, Configured<'a>> {
     let swarm = view.backup_settings();
-    let services = view
-        .services()
-        .filter(|own| swarm.to.is_some() || has_labels(own));
+    let services =
+        services.filter(|own| !own.pending_delete && (swarm.to.is_some() || has_labels(own)));
     let mut mounting: Vec<_> = services
         .filter_map(|service| Some((service, Mounted::of_service(view, service)?)))
         .collect();
@@ -65,7 +86,7 @@ pub fn configured(view: &Store) -> BTreeMap<&str, Configured<'_>> {
             all.extend(own.map(|(claim, settings)| (claim, settings, Some((service.id, slot)))));
         }
     }
-    let unnamed = (view.volume_claims()).filter(|claim| swarm.to.is_some() && claim.binds());
+    let unnamed = claims.filter(|claim| swarm.to.is_some() && claim.binds());
     all.extend(unnamed.map(|claim| (claim, BackupSettings::read(&[]).within(&swarm), None)));
     let mut found = BTreeMap::new();
     for (claim, settings, slot) in all {
@@ -131,7 +152,8 @@ pub fn repository(
 ) -> Result<Repository, String> {
     let last = view.volume_claim(volume);
     let last = last.and_then(|claim| Some(claim.backups.last.as_ref()?.0.clone()));
-    let labelled = configured(view).get(volume).map(|own| own.repository(view));
+    let (all, _) = configured_around(view, vec![volume]);
+    let labelled = all.get(volume).map(|own| own.repository(view));
     let swarm = view.backup_settings();
     let shared = swarm.to.zip(swarm.secret).map(|(to, secret)| Repository {
         url: url(to, volume),

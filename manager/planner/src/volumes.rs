@@ -355,7 +355,8 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
 
 /// Images of the services that have a task to run on a volume; with `all`, also of those that have none now.
 pub(crate) fn images(view: &Store, volume: &str, all: bool) -> Vec<WantedImage> {
-    let wanted = view.services().filter_map(|service| {
+    let wanted = view.volume_users(volume).into_iter().filter_map(|id| {
+        let service = view.service(&id).filter(|it| !it.pending_delete)?;
         let mounted = Mounted::of_service(view, service)?;
         let mut tasks = view.tasks_of_service(&service.id);
         let auth = view.registry_auth(&service.id);
@@ -380,12 +381,36 @@ pub struct Use {
     pub(crate) copies: BTreeSet<NodeId>,
 }
 
-/// Finds the use of all volumes, by name. Reads every task that has a volume.
-pub fn uses(view: &Store) -> BTreeMap<String, Use> {
-    let mut uses: BTreeMap<String, Use> = BTreeMap::new();
-    for service in view.all_services() {
+/// Uses of volumes. The tasks of a service are read when one of its volumes is first asked for.
+pub struct Uses<'a> {
+    view: &'a Store,
+    read: BTreeSet<ServiceId>,
+    by_name: BTreeMap<String, Use>,
+}
+
+impl<'a> Uses<'a> {
+    pub fn new(view: &'a Store) -> Self {
+        let (read, by_name) = Default::default();
+        Self {
+            view,
+            read,
+            by_name,
+        }
+    }
+
+    pub fn of(&mut self, name: &str) -> &Use {
+        for id in self.view.volume_users(name) {
+            if let Some(service) = self.view.service(&id).filter(|_| self.read.insert(id)) {
+                self.add(service);
+            }
+        }
+        self.by_name.entry(name.to_owned()).or_default()
+    }
+
+    fn add(&mut self, service: &Service) {
+        let (view, uses) = (self.view, &mut self.by_name);
         let Some(mounted) = Mounted::of_service(view, service) else {
-            continue;
+            return;
         };
         if !service.pending_delete {
             for name in mounted
@@ -411,7 +436,23 @@ pub fn uses(view: &Store) -> BTreeMap<String, Use> {
             }
         }
     }
-    uses
+}
+
+/// Extends some claims by those that share a service with them, until there are no more. Also returns these
+/// services.
+pub(crate) fn connected<'a>(
+    view: &'a Store,
+    mut open: Vec<&'a str>,
+) -> (BTreeSet<&'a str>, BTreeSet<ServiceId>) {
+    let (mut claims, mut services) = (BTreeSet::new(), BTreeSet::new());
+    while let Some(name) = open.pop() {
+        if claims.insert(name) {
+            let users = view.volume_users(name).into_iter();
+            let new = users.filter(|id| services.insert(*id));
+            open.extend(new.flat_map(|id| view.claims_named_by(id)));
+        }
+    }
+    (claims, services)
 }
 
 /// Returns the task of each slot that has the newest data.

@@ -19,7 +19,9 @@ use crate::automation::STACK;
 use crate::id::ServiceId;
 use middleware::Definition;
 use options::{Options, Result};
-use std::collections::BTreeMap;
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 use std::sync::Arc;
 
 const PREFIX: &str = "traefik.";
@@ -28,10 +30,25 @@ const MAX_MIDDLEWARES: usize = 64;
 
 type Labels = BTreeMap<String, String>;
 type Named<'a> = BTreeMap<&'a str, Options<'a>>;
-/// Finds a service by the host in a URL and the stack in which that is used.
-pub type FindService<'a> = &'a dyn Fn(Option<&str>, &str) -> Option<ServiceId>;
-/// Tells whether the first service may use what the labels of the second one define.
-pub type MayUse<'a> = &'a dyn Fn(ServiceId, ServiceId) -> bool;
+
+/// The services of a swarm, whose labels may refer to each other.
+pub trait Services {
+    /// Returns the labels of a service, and its port if it has exactly one.
+    fn labels(&self, service: ServiceId) -> Option<(&Labels, Option<u16>)>;
+    /// Returns the services for which [`defined`] has this name, ordered by id.
+    fn definers(&self, name: Defined) -> Vec<ServiceId>;
+    /// Finds a service by the host in a URL and the stack in which that is used.
+    fn find(&self, stack: Option<&str>, host: &str) -> Option<ServiceId>;
+    /// Tells whether the first service may use what the labels of the second one define.
+    fn may_use(&self, user: ServiceId, owner: ServiceId) -> bool;
+}
+
+/// Name of a middleware or of one of Traefik's services, and where it is looked for.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Defined {
+    InStack(Option<String>, String),
+    InSwarm(String),
+}
 
 fn own(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
     let later = labels.range(PREFIX.to_owned()..);
@@ -41,6 +58,25 @@ fn own(labels: &Labels) -> impl Iterator<Item = (&str, &str)> {
 /// True if a service has any of Traefik's labels.
 pub fn has_labels(labels: &Labels) -> bool {
     own(labels).next().is_some()
+}
+
+/// Returns the names by which other services may find something in these labels.
+pub fn defined(labels: &Labels) -> BTreeSet<Defined> {
+    let names = own(labels).filter_map(|(label, _)| {
+        let mut parts = label.split('.');
+        let is_router = parts.nth(1)?.eq_ignore_ascii_case("routers");
+        parts.next().filter(|_| !is_router)
+    });
+    let stack = labels.get(STACK).map(String::as_str);
+    names.flat_map(|name| places(stack, name)).collect()
+}
+
+/// The nearer one comes first.
+fn places(stack: Option<&str>, name: &str) -> [Defined; 2] {
+    [
+        Defined::InStack(stack.map(str::to_owned), name.to_owned()),
+        Defined::InSwarm(name.to_owned()),
+    ]
 }
 
 /// Ports that the labels name.
@@ -111,36 +147,35 @@ impl<'a> Definitions<'a> {
     }
 }
 
-/// Labels of all services, which may refer to each other.
+/// Reads the labels of a service, and those that they refer to.
 pub struct Translator<'a> {
     settings: &'a Traefik,
-    services: BTreeMap<ServiceId, Definitions<'a>>,
-    find_service: FindService<'a>,
-    may_use: MayUse<'a>,
+    services: &'a dyn Services,
+    read: RefCell<BTreeMap<ServiceId, Option<Rc<Definitions<'a>>>>>,
 }
 
 impl<'a> Translator<'a> {
-    /// Each service comes with its port, if it has exactly one.
-    pub fn new(
-        settings: &'a Traefik,
-        services: impl Iterator<Item = (ServiceId, &'a Labels, Option<u16>)>,
-        find_service: FindService<'a>,
-        may_use: MayUse<'a>,
-    ) -> Self {
-        let labelled =
-            services.filter(|(_, labels, _)| settings.reads_labels && has_labels(labels));
-        let read = |(id, labels, port)| (id, Definitions::read(labels, port, settings));
+    pub fn new(settings: &'a Traefik, services: &'a dyn Services) -> Self {
         Self {
             settings,
-            services: labelled.map(read).collect(),
-            find_service,
-            may_use,
+            services,
+            read: RefCell::default(),
         }
+    }
+
+    fn definitions(&self, service: ServiceId) -> Option<Rc<Definitions<'a>>> {
+        let read = || {
+            let (labels, port) = self.services.labels(service)?;
+            (self.settings.reads_labels && has_labels(labels))
+                .then(|| Rc::new(Definitions::read(labels, port, self.settings)))
+        };
+        let mut known = self.read.borrow_mut();
+        known.entry(service).or_insert_with(read).clone()
     }
 
     /// Returns the routes of a service, and warnings about labels that have no effect.
     pub fn routes(&self, service: ServiceId, tls: &Tls) -> (Vec<Route>, Vec<String>) {
-        let Some(own) = self.services.get(&service) else {
+        let Some(own) = self.definitions(service) else {
             return Default::default();
         };
         let (mut routes, mut warnings) = (Vec::new(), own.warnings.clone());
@@ -231,26 +266,26 @@ impl<'a> Translator<'a> {
         let name = (reference.strip_suffix("@docker"))
             .or_else(|| reference.strip_suffix("@swarm"))
             .unwrap_or(reference);
-        let own = self.services.get(&user);
-        if let Some(options) = own.and_then(|own| table(own).get(name)) {
-            return Ok((user, options.clone()));
+        let defined_by = |id| {
+            let all = self.definitions(id)?;
+            Some((id, table(&all).get(name)?.clone()))
+        };
+        if let Some(own) = defined_by(user) {
+            return Ok(own);
         }
-        let stack = own.and_then(|own| own.stack);
-        let others = self.services.iter();
-        let mut found: Vec<_> = others
-            .filter_map(|(id, other)| Some((*id, table(other).get(name)?, other.stack == stack)))
-            .filter(|(id, ..)| (self.may_use)(user, *id))
-            .collect();
-        if found.iter().any(|(_, _, is_near)| *is_near) {
-            found.retain(|(_, _, is_near)| *is_near);
-        }
-        match found.split_first() {
-            Some((first, rest)) if rest.iter().all(|other| other.1 == first.1) => {
-                Ok((first.0, first.1.clone()))
+        let stack = self.definitions(user).and_then(|own| own.stack);
+        for place in places(stack, name) {
+            let others = self.services.definers(place).into_iter();
+            let mut found =
+                (others.filter_map(&defined_by)).filter(|(id, _)| self.services.may_use(user, *id));
+            if let Some(first) = found.next() {
+                return match found.all(|other| other.1 == first.1) {
+                    true => Ok(first),
+                    false => Err("several services define it differently".into()),
+                };
             }
-            Some(_) => Err("several services define it differently".into()),
-            None => Err("no label defines it".into()),
         }
+        Err("no label defines it".into())
     }
 
     fn steps(&self, user: ServiceId, mut names: Vec<String>) -> Result<Vec<Arc<Middleware>>> {
@@ -262,8 +297,8 @@ impl<'a> Translator<'a> {
             };
             let found = self.find(user, &name, |all| &all.middlewares);
             let definition = found.and_then(|(owner, options)| {
-                let stack = self.services.get(&owner).and_then(|it| it.stack);
-                let service = |host: &str| (self.find_service)(stack, host);
+                let stack = self.definitions(owner).and_then(|it| it.stack);
+                let service = |host: &str| self.services.find(stack, host);
                 middleware::parse(options, &service, &|name| self.target(owner, Some(name)))
             });
             match definition.map_err(|why| format!("middleware {name}: {why}"))? {
@@ -275,9 +310,9 @@ impl<'a> Translator<'a> {
     }
 
     fn target(&self, user: ServiceId, name: Option<&str>) -> Result<Target> {
-        let own = self.services.get(&user).into_iter();
-        let own: Vec<&str> = own.flat_map(|it| it.balancers.keys().copied()).collect();
-        let port = |service: ServiceId| self.services.get(&service)?.port;
+        let own = self.definitions(user);
+        let own = Vec::from_iter(own.iter().flat_map(|it| it.balancers.keys().copied()));
+        let port = |service: ServiceId| self.definitions(service)?.port;
         let name = match (name, &own[..]) {
             (Some(name), _) | (None, &[name]) => name,
             (None, []) if port(user).is_some() => {

@@ -7,6 +7,25 @@ use proptest::prelude::*;
 const BASE: &str = "enable=true http.routers.web.rule=Host(`a.com`) \
     http.services.web.loadbalancer.server.port=80";
 
+impl Services for BTreeMap<ServiceId, Labels> {
+    fn labels(&self, service: ServiceId) -> Option<(&Labels, Option<u16>)> {
+        Some((self.get(&service)?, None))
+    }
+
+    fn definers(&self, name: Defined) -> Vec<ServiceId> {
+        let found = self.iter().filter(|(_, it)| defined(it).contains(&name));
+        found.map(|(id, _)| *id).collect()
+    }
+
+    fn find(&self, _: Option<&str>, host: &str) -> Option<ServiceId> {
+        (host == "login").then(ServiceId::default)
+    }
+
+    fn may_use(&self, _: ServiceId, _: ServiceId) -> bool {
+        true
+    }
+}
+
 /// Translates the first of these services. Their labels lack the prefix, and are separated by spaces.
 fn translate(services: &[&str]) -> (Vec<Route>, Vec<String>) {
     let label = |pair: &str| {
@@ -25,9 +44,8 @@ fn translate(services: &[&str]) -> (Vec<Route>, Vec<String>) {
         reads_labels: true,
         ..Settings::default().traefik
     };
-    let find = |_: Option<&str>, host: &str| (host == "login").then(ServiceId::default);
-    let services = ids.zip(&labels).map(|(id, labels)| (id, labels, None));
-    let translator = Translator::new(&settings, services, &find, &|_, _| true);
+    let services = BTreeMap::from_iter(ids.zip(labels));
+    let translator = Translator::new(&settings, &services);
     translator.routes(ServiceId::default(), &Tls::Auto)
 }
 

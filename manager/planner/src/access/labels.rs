@@ -4,7 +4,7 @@
 //! set, also where it has no effect.
 
 use super::asks::{Ask, Asks};
-use crate::{backups, gateway};
+use crate::backups;
 use wsw_api::access::{Grant, Kind};
 use wsw_api::automation::Automation;
 use wsw_api::host_labels::SERVICE;
@@ -160,7 +160,7 @@ impl Asks<'_> {
     }
 
     fn route_payload(&mut self, field: &str, kind: PayloadKind, name: &str) {
-        let found = gateway::payload(self.view, self.spec, kind, name);
+        let found = self.view.payload_of_label(self.spec, kind, name);
         self.uses(field, kind.into(), found.map_or(name, |it| it.name()));
     }
 }

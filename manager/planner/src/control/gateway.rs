@@ -2,7 +2,7 @@
 
 use super::Decision;
 use crate::Store;
-use crate::gateway::{Routing, certificates, has_labels, payload as find_payload, why_disabled};
+use crate::gateway::{Routing, certificates, has_labels, why_disabled};
 use crate::refusal::{invalid, out_of_sequence};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -45,13 +45,15 @@ pub(super) fn check_service(
     }
     let id = old.map(|old| old.id).unwrap_or_default();
     let mut routing = Routing::with(view, Some((id, spec)));
-    let sources = routing.certificates();
-    let mut own = routing.services.remove(&id).unwrap_or_default();
+    let own = routing.services().get(&id).cloned();
+    let mut own = Arc::unwrap_or_clone(own.unwrap_or_default());
     for route in &own.routes {
         let has_no_issuer = |host: &String| {
             let is_ordered =
                 certificates::order(host, &Tls::Auto, &routing.settings.acme).is_some();
-            route.tls == Some(Tls::Auto) && sources.get(host) == Some(&Tls::Auto) && !is_ordered
+            route.tls == Some(Tls::Auto)
+                && routing.certificate(host) == Some(Tls::Auto)
+                && !is_ordered
         };
         own.warnings.extend(why_disabled(route));
         match (&route.target, &route.rule) {
@@ -127,7 +129,7 @@ pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
     let names_it = |service: &&Arc<Service>| {
         let names = labels::payloads(&service.spec.annotations.labels);
         let mut found =
-            names.filter_map(|(kind, name)| find_payload(view, &service.spec, kind, name));
+            names.filter_map(|(kind, name)| view.payload_of_label(&service.spec, kind, name));
         found.any(|it| it.id == payload.id)
     };
     match view.services().find(names_it) {

@@ -175,11 +175,8 @@ fn check_not_moving(claim: &VolumeClaim) -> Result<()> {
 
 pub(super) fn release(view: &Store, name: &str) -> Result<Decision> {
     check_not_moving(find(view, name)?)?;
-    let users = volumes::uses(view)
-        .remove(name)
-        .unwrap_or_default()
-        .services;
-    if let Some(service) = users.first().and_then(|id| view.service(id)) {
+    let user = volumes::Uses::new(view).of(name).services.first().copied();
+    if let Some(service) = user.and_then(|id| view.service(&id)) {
         return Err(Error::conflict(format!(
             "volume {name} is in use by service {}; remove the service, or choose another node with `wsw volume claim`",
             service.name()

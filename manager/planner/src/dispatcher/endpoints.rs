@@ -83,7 +83,7 @@ impl Tables {
     /// Updates the hubs for services whose tasks or specs may have changed.
     pub(super) fn follow_hubs(&mut self, view: &Store, ids: impl IntoIterator<Item = ServiceId>) {
         for id in ids {
-            let is_public = self.endpoints.get(&id).is_some() || self.gateway.targets.contains(&id);
+            let is_public = self.endpoints.get(&id).is_some() || self.gateway.routing.is_target(id);
             self.peers.service(view, id, is_public);
         }
     }

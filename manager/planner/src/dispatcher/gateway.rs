@@ -2,28 +2,28 @@
 //! and floating addresses.
 //!
 //! Owns: the derivation of the rows from the store, and which nodes have confirmed the challenges.
-//! Invariant: routes are derived again only when a spec, a secret or a config has changed.
+//! Invariant: only the rows of the routes that the store has read again are derived again.
 
 use super::encoded::{EncodedDifferences, Form};
 use super::rows::Rows;
 use crate::floating;
+use crate::gateway::Routing;
 use crate::gateway::certificates::Stored;
-use crate::gateway::{Routing, has_labels};
 use crate::store::{ChangeSet, Store, has_gateway};
+use imbl::ordmap::DiffItem;
 use std::collections::{BTreeMap, BTreeSet};
-use std::mem::discriminant;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::route::Tls;
-use wsw_api::gateway::settings::{Serving, Settings};
+use wsw_api::gateway::settings::Serving;
 use wsw_api::gateway::table::{
     Changes, Key, Row, ServiceRow, ServiceState, TaskRow, before_front_door,
 };
 use wsw_api::id::{NodeId, ServiceId, TaskId};
 use wsw_api::payload::PayloadKind;
 use wsw_api::session::tables::{EncodedRows, TableRows};
-use wsw_api::spec::{ServiceMode, ServiceSpec};
+use wsw_api::spec::ServiceMode;
 use wsw_api::task::{Task, TaskState};
 
 /// Size of the rows in one frame, unless a single one is larger.
@@ -34,14 +34,8 @@ pub(super) struct GatewayTable {
     pub(super) rows: Rows<Key, Row>,
     /// For nodes below the level of [`Feature::FrontDoor`], and for the others.
     encoded: [EncodedDifferences; 2],
-    /// Specs of all services, as they were last seen.
-    specs: BTreeMap<ServiceId, Arc<ServiceSpec>>,
-    /// Some service has labels for the gateway.
-    is_used: bool,
-    /// Services that routes lead to.
-    pub(super) targets: BTreeSet<ServiceId>,
-    hosts: BTreeMap<String, Tls>,
-    settings: Settings,
+    /// That of the rows.
+    pub(super) routing: Routing,
     /// Raft index of the latest challenge, and the nodes that may lack it.
     challenged: u64,
     unconfirmed: BTreeSet<NodeId>,
@@ -49,23 +43,14 @@ pub(super) struct GatewayTable {
 
 impl GatewayTable {
     pub(super) fn fill(&mut self, view: &Store) {
-        self.specs = view.services().map(|it| (it.id, it.spec.clone())).collect();
         self.derive(view);
         self.addresses(view);
     }
 
     /// Updates the rows. Returns the services that have become targets, or have ceased to be.
     pub(super) fn touched(&mut self, view: &Store, touched: &ChangeSet) -> BTreeSet<ServiceId> {
-        let mut is_outdated = self.is_used && (touched.cluster || !touched.payloads.is_empty());
-        for id in &touched.services {
-            let new = view.service(id).filter(|it| !it.pending_delete);
-            let old = match new {
-                Some(new) => self.specs.insert(*id, new.spec.clone()),
-                None => self.specs.remove(id),
-            };
-            let is_same = old.as_ref().map(Arc::as_ptr) == new.map(|it| Arc::as_ptr(&it.spec));
-            is_outdated |= !is_same && (self.is_used || new.is_some_and(|it| has_labels(&it.spec)));
-        }
+        let is_outdated =
+            touched.cluster || !touched.payloads.is_empty() || !touched.services.is_empty();
         let retargeted = match is_outdated {
             true => self.derive(view),
             false => BTreeSet::new(),
@@ -73,7 +58,7 @@ impl GatewayTable {
         if touched.holders || touched.cluster || !touched.payloads.is_empty() {
             self.addresses(view);
         }
-        if self.targets.is_empty() {
+        if !self.routing.has_routes() {
             return retargeted;
         }
         let mut services = &touched.services | &touched.endpoints;
@@ -83,17 +68,15 @@ impl GatewayTable {
                 self.unconfirmed.remove(node);
             }
         }
-        for id in &services & &self.targets {
+        services.retain(|id| self.routing.is_target(*id));
+        for id in services {
             self.service(view, id);
         }
         for name in &touched.certificates {
             self.challenge(view, name);
             let hosts = match name.strip_prefix('.') {
-                Some(domain) => self
-                    .hosts
-                    .keys()
+                Some(domain) => (self.routing.certificates().into_keys())
                     .filter(|it| it.ends_with(domain))
-                    .cloned()
                     .collect(),
                 None => vec![name.clone()],
             };
@@ -103,58 +86,63 @@ impl GatewayTable {
     }
 
     fn derive(&mut self, view: &Store) -> BTreeSet<ServiceId> {
-        let routing = Routing::of(view);
-        self.is_used = self.specs.values().any(|spec| has_labels(spec));
-        let targets = std::mem::replace(&mut self.targets, routing.targets());
-        let hosts = std::mem::replace(&mut self.hosts, routing.certificates());
-        let pages = routing.routes().filter_map(|(_, route)| {
-            let page = view.payload(&route.error_page?)?;
-            Some((Key::Page(page.id), Row::Page(page.spec.data.clone())))
-        });
-        self.replace(Key::Page(Default::default()), pages.collect());
-        self.settings = routing.settings;
-        let mut services = routing.services;
-        for id in &targets | &self.targets {
-            let routes = services.remove(&id).map(|own| own.routes);
-            let routes = routes.filter(|routes| !routes.is_empty());
-            let row = routes.map(|routes| Row::Routes(routes.into_iter().map(Arc::new).collect()));
+        let old = std::mem::replace(&mut self.routing, Routing::of(view));
+        let new = self.routing.clone();
+        let (mut targets, mut hosts) = (BTreeSet::new(), BTreeSet::new());
+        for item in old.services().diff(new.services()) {
+            let (id, before, after) = match item {
+                DiffItem::Add(id, own) => (*id, None, Some(own)),
+                DiffItem::Update { old, new } => (*old.0, Some(old.1), Some(new.1)),
+                DiffItem::Remove(id, own) => (*id, Some(own), None),
+            };
+            let routes = after.map(|own| &own.routes).filter(|it| !it.is_empty());
+            let row = routes.map(|all| Row::Routes(all.iter().cloned().map(Arc::new).collect()));
             self.rows.put(Key::Routes(id), row);
+            for own in before.into_iter().chain(after) {
+                targets.extend(own.targets(id));
+                hosts.extend(own.hosts().map(|(host, _)| host));
+                for id in own.pages() {
+                    let page = view.payload(&id).filter(|_| new.is_page(id));
+                    (self.rows).put(
+                        Key::Page(id),
+                        page.map(|it| Row::Page(it.spec.data.clone())),
+                    );
+                }
+            }
         }
-        let retargeted = &targets ^ &self.targets;
-        for id in &retargeted {
+        targets.retain(|id| old.is_target(*id) != new.is_target(*id));
+        for id in &targets {
             self.service(view, *id);
         }
-        for host in hosts.into_keys().chain(self.hosts.clone().into_keys()) {
-            self.host(view, &host);
+        for host in &hosts {
+            self.host(view, host);
+            self.challenge(view, host);
         }
-        for own in view.certificates() {
-            self.challenge(view, &own.host);
+        if old.has_certificates() != new.has_certificates() {
+            for own in view.certificates() {
+                self.challenge(view, &own.host);
+            }
         }
-        let serving = Row::Settings(Serving {
-            webhooks: view.sources().map(|source| source.id).collect(),
-            ..self.settings.serving.clone()
+        let serving = new.has_routes().then(|| {
+            Row::Settings(Serving {
+                webhooks: view.sources().map(|source| source.id).collect(),
+                ..new.settings.serving.clone()
+            })
         });
-        self.rows
-            .put(Key::Settings, (!self.targets.is_empty()).then_some(serving));
-        if self.targets.is_empty() {
+        self.rows.put(Key::Settings, serving);
+        if !new.has_routes() {
             self.rows.put(Key::Confirm, None);
             self.unconfirmed.clear();
         }
-        retargeted
+        targets
     }
 
-    /// Replaces all rows of one kind; `first` is the least key of that kind.
-    fn replace(&mut self, first: Key, new: BTreeMap<Key, Row>) {
-        let kind = discriminant(&first);
-        let known = self
-            .rows
-            .keys_from(first)
-            .take_while(|key| discriminant(*key) == kind);
-        let gone: Vec<Key> = known
-            .filter(|key| !new.contains_key(key))
-            .cloned()
-            .collect();
-        for key in gone {
+    fn addresses(&mut self, view: &Store) {
+        let all = floating::assignments(view).into_iter();
+        let new = BTreeMap::from_iter(all.map(|(at, own)| (Key::Address(at), Row::Address(own))));
+        let known = (self.rows).keys_from(Key::Address(Ipv4Addr::UNSPECIFIED.into()));
+        let known = known.take_while(|key| matches!(key, Key::Address(_)));
+        for key in Vec::from_iter(known.filter(|key| !new.contains_key(key)).cloned()) {
             self.rows.put(key, None);
         }
         for (key, row) in new {
@@ -162,15 +150,9 @@ impl GatewayTable {
         }
     }
 
-    fn addresses(&mut self, view: &Store) {
-        let all = floating::assignments(view).into_iter();
-        let rows = all.map(|(address, own)| (Key::Address(address), Row::Address(own)));
-        self.replace(Key::Address(Ipv4Addr::UNSPECIFIED.into()), rows.collect());
-    }
-
     /// Updates the rows of a service and its tasks.
     fn service(&mut self, view: &Store, id: ServiceId) {
-        let service = view.service(&id).filter(|_| self.targets.contains(&id));
+        let service = view.service(&id).filter(|_| self.routing.is_target(id));
         let tasks = service.into_iter().flat_map(|_| view.tasks_of_service(&id));
         let serving: BTreeMap<_, _> = tasks.filter_map(|task| task_row(view, task)).collect();
         let row = service.map(|service| {
@@ -209,14 +191,19 @@ impl GatewayTable {
 
     /// Updates the certificate of a host.
     fn host(&mut self, view: &Store, host: &str) {
-        let pem = self.hosts.get(host).and_then(|source| match source {
-            Tls::Secret(name) => Some(&view.payload_by_name(PayloadKind::Secret, name)?.spec.data),
-            _ => Some(
-                &Stored::of(view, host, source, &self.settings.acme)
-                    .issued?
-                    .pem,
-            ),
-        });
+        let pem = self
+            .routing
+            .certificate(host)
+            .and_then(|source| match &source {
+                Tls::Secret(name) => {
+                    Some(&view.payload_by_name(PayloadKind::Secret, name)?.spec.data)
+                }
+                _ => Some(
+                    &Stored::of(view, host, &source, &self.routing.settings.acme)
+                        .issued?
+                        .pem,
+                ),
+            });
         (self.rows).put(
             Key::Certificate(host.to_owned()),
             pem.cloned().map(Row::Certificate),
@@ -225,8 +212,8 @@ impl GatewayTable {
 
     /// Updates the challenge of a certificate.
     fn challenge(&mut self, view: &Store, name: &str) {
-        let is_used =
-            self.hosts.contains_key(name) || (name.starts_with('.') && !self.hosts.is_empty());
+        let is_used = self.routing.certificate(name).is_some()
+            || (name.starts_with('.') && self.routing.has_certificates());
         let stored = view.certificate(name).filter(|_| is_used);
         let challenge = stored.and_then(|it| it.order.as_ref()?.challenge.clone());
         let has_challenge = challenge.is_some();

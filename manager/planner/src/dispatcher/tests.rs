@@ -4,6 +4,7 @@ mod dependencies;
 mod gateway;
 mod networks;
 mod peers;
+mod routes;
 mod scaling;
 mod tables;
 mod unwritten;

@@ -3,8 +3,10 @@
 use super::certificates::{Cause, Stored, Work, advised_renewal, agenda, fail, renewal};
 use super::*;
 use crate::fixture::{World, payload_spec, spec};
+use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::gateway::certificate::{Certificate, Issued};
+use wsw_api::payload::PayloadKind;
 use wsw_api::spec::PortConfig;
 use wsw_api::time::{Nanos, SECOND, Time};
 

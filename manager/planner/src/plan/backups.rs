@@ -13,7 +13,7 @@ use crate::{Mint, Store};
 use std::collections::BTreeMap;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::Change;
-use wsw_api::id::JobId;
+use wsw_api::id::{JobId, ServiceId};
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{Backup, Backups, ClaimState, Failure, Repository, VolumeClaim};
@@ -101,7 +101,7 @@ pub(crate) fn request(
     backups::secret(view, repository)?;
     backups::check_writable(view, &claim.name, repository)?;
     let (id, at) = (JobId::from_bytes(mint()), view.by_wall_clock(now));
-    let all = backups::configured(view);
+    let (all, _) = backups::configured_around(view, vec![&claim.name]);
     let own = all.get(claim.name.as_str());
     let start = |claim, backup| put(claim, |claim| claim.backups.running = Some(backup));
     if let Some(own) = own.filter(|own| own.repository(view).as_ref() == Ok(repository)) {
@@ -130,19 +130,25 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
         scope,
         now,
     } = input;
-    let has_volumes = |id| {
-        view.service(id).is_none_or(|own| {
-            crate::volumes::Mounted::of_service(view, own).is_some()
-                && (backups::concern(view, own) || dirty.services.contains(id))
-        })
+    let is_concerned = |id: &&ServiceId| {
+        let service = view.service(id);
+        dirty.services.contains(id) || service.is_some_and(|own| backups::concern(view, own))
     };
-    if !dirty.all && !scope.keys().any(has_volumes) {
-        return Vec::new();
-    }
-    let (wall, all) = (view.by_wall_clock(now), backups::configured(view));
+    let (all, claims) = if dirty.all {
+        (backups::configured(view), view.volume_claims().collect())
+    } else {
+        let services = scope.keys().filter(is_concerned);
+        let named = services.flat_map(|id| view.claims_named_by(*id));
+        let names = Vec::from_iter(named.chain(dirty.claims.iter().map(String::as_str)));
+        if names.is_empty() {
+            return Vec::new();
+        }
+        backups::configured_around(view, names)
+    };
+    let wall = view.by_wall_clock(now);
     // The volumes of one task begin in one entry.
     let mut tasks: BTreeMap<_, (Option<JobId>, Vec<Change>)> = BTreeMap::new();
-    for claim in view.volume_claims() {
+    for claim in claims {
         let volume = all.get(claim.name.as_str());
         let scheduled =
             volume.and_then(|volume| Some((volume, volume.settings.schedule.as_ref()?)));

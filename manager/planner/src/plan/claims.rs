@@ -10,7 +10,6 @@ use super::loops::Input;
 use super::work::{Op, Work};
 use crate::volumes::{self, Mounted};
 use crate::{Mint, Store, strays};
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::entry::Change;
@@ -21,7 +20,7 @@ use wsw_api::volume::{ClaimState, MAX_CLAIMS, VolumeClaim};
 /// Changes in one piece: with names of maximum length, a third of an entry.
 const PIECE_CHANGES: usize = 1_000;
 
-/// Services that a change of a claim may concern.
+/// Services that have volumes.
 pub(super) fn services(view: &Store) -> impl Iterator<Item = ServiceId> + '_ {
     let bound = (view.services()).filter(|service| Mounted::of_service(view, service).is_some());
     bound.map(|service| service.id)
@@ -31,7 +30,7 @@ pub(super) fn services(view: &Store) -> impl Iterator<Item = ServiceId> + '_ {
 /// `scope` has the services to check, each with some of its slots or none for all.
 pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
     let Input { view, scope, .. } = input;
-    let uses = LazyCell::new(|| volumes::uses(view));
+    let mut uses = volumes::Uses::new(view);
     let mut changes = BTreeMap::new();
     let mut room = room(view);
     for (id, slots) in scope {
@@ -41,11 +40,9 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
         };
         for slot in slots.cloned().unwrap_or_else(|| mounted.slots()) {
             for claim in mounted.claims(slot) {
-                let is_held = |name: &String| {
-                    uses.get(name)
-                        .is_some_and(|found| found.live.contains(&claim.node))
-                };
-                if claim.state == ClaimState::Reserved && !is_held(&claim.name) {
+                if claim.state == ClaimState::Reserved
+                    && !uses.of(&claim.name).live.contains(&claim.node)
+                {
                     let name = claim.name.clone();
                     changes.insert(name.clone(), Change::RemoveVolumeClaim(name));
                 }
@@ -54,7 +51,7 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
                 if room == 0 || view.volume_claim(&name).is_some() || changes.contains_key(&name) {
                     continue;
                 }
-                let mut copies = uses.get(&name).into_iter().flat_map(|found| &found.copies);
+                let mut copies = uses.of(&name).copies.iter();
                 let Some(node) = copies.next() else { continue };
                 let state = match copies.next() {
                     None => ClaimState::Unconfirmed,

@@ -143,7 +143,9 @@ pub struct Dirty {
     pub capacity: bool,
     /// Some secret or config changed.
     pub payloads: bool,
-    /// Some claim of a volume changed.
+    /// Claims of volumes that changed.
+    pub claims: BTreeSet<String>,
+    /// Something changed that may concern any volume.
     pub volumes: bool,
     /// The holder of a floating address has been silent for too long.
     pub holders: bool,
@@ -164,12 +166,16 @@ impl Dirty {
         }
     }
 
+    fn has_volumes(&self) -> bool {
+        self.volumes || !self.claims.is_empty()
+    }
+
     /// True when there is nothing to check.
     pub fn is_empty(&self) -> bool {
         !self.all
             && !self.capacity
             && !self.payloads
-            && !self.volumes
+            && !self.has_volumes()
             && !self.holders
             && self.services.is_empty()
             && self.slots.is_empty()
@@ -305,7 +311,7 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
         services.extend(rebalance::services(view));
         services.extend(standbys::services(view));
     }
-    let is_any = dirty.volumes || !dirty.nodes.is_empty();
+    let is_any = dirty.has_volumes() || !dirty.nodes.is_empty();
     if is_any || !services.is_empty() {
         services.extend(together::partners(
             view,
@@ -315,6 +321,7 @@ fn whole(view: &Store, dirty: &Dirty) -> BTreeSet<ServiceId> {
     if dirty.volumes {
         services.extend(claims::services(view));
     }
+    services.extend(dirty.claims.iter().flat_map(|it| view.volume_users(it)));
     if (dirty.capacity || !dirty.nodes.is_empty()) && view.knows(Feature::Networks) {
         services.extend(view.address_seekers());
     }

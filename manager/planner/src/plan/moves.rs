@@ -209,12 +209,10 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
             moves.entry(moving.id).or_default().push((claim, moving));
         }
     }
-    let uses = LazyCell::new(|| volumes::uses(view));
-    let is_used = |claim: &VolumeClaim| {
-        let found = uses.get(&claim.name);
-        found.is_some_and(|found| found.live.contains(&claim.node))
-    };
-    let steps = moves.values().map(|group| step(view, group, &is_used, now));
+    let mut uses = volumes::Uses::new(view);
+    let steps = moves
+        .values()
+        .map(|group| step(view, group, &mut uses, now));
     steps
         .filter(|changes| !changes.is_empty())
         .map(piece)
@@ -232,7 +230,7 @@ pub(super) fn piece(changes: Vec<Change>) -> Piece {
 fn step(
     view: &Store,
     group: &[(&VolumeClaim, &Move)],
-    is_used: &dyn Fn(&VolumeClaim) -> bool,
+    uses: &mut volumes::Uses<'_>,
     now: Time,
 ) -> Vec<Change> {
     if let Some(reason) = group
@@ -247,7 +245,10 @@ fn step(
     let is_done = |(claim, moving): &(&VolumeClaim, &Move)| match moving.phase {
         MovePhase::Copying => moving.progress >= MoveProgress::Copied,
         // Only a restore goes on without the home.
-        MovePhase::Stopping => !is_used(claim) || home_trouble(view, &claim.node).is_some(),
+        MovePhase::Stopping => {
+            !uses.of(&claim.name).live.contains(&claim.node)
+                || home_trouble(view, &claim.node).is_some()
+        }
         MovePhase::Finishing => moving.progress == MoveProgress::Transferred,
     };
     if !group.iter().all(is_done) {

@@ -37,7 +37,7 @@ pub(super) fn is_due(
     }: Input<'_>,
 ) -> bool {
     let is_any =
-        dirty.all || dirty.volumes || !dirty.nodes.is_empty() || !dirty.services.is_empty();
+        dirty.all || dirty.has_volumes() || !dirty.nodes.is_empty() || !dirty.services.is_empty();
     let has_label = |id| view.service(id).is_some_and(|it| standbys::has_label(it));
     is_any
         && view.knows(Feature::Standbys)

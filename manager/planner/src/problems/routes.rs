@@ -42,7 +42,7 @@ pub(super) fn problems(view: &Store, facts: &Facts) -> Vec<Problem> {
 }
 
 fn disabled<'a>(view: &'a Store, routing: &'a Routing) -> impl Iterator<Item = Problem> + 'a {
-    routing.services.iter().filter_map(|(id, own)| {
+    routing.services().iter().filter_map(|(id, own)| {
         let mut refused = own.routes.iter().filter_map(|it| it.target.as_ref().err());
         let (reason, service) = (own.errors.first().or(refused.next())?, view.service(id)?);
         let name = service.name();

@@ -3,18 +3,16 @@
 use super::Problem;
 use crate::volumes::node_name;
 use crate::{Store, standbys, volumes};
-use std::cell::LazyCell;
 use wsw_api::problem::{Kind, Object};
 use wsw_api::time::HOUR;
 use wsw_api::volume::{StandbyProgress, VolumeClaim};
 
 pub(super) fn problems(view: &Store) -> Vec<Problem> {
-    let uses = LazyCell::new(|| volumes::uses(view));
+    let mut uses = volumes::Uses::new(view);
     let mut all = Vec::from_iter(view.volume_claims().filter_map(|it| failed_over(view, it)));
     for claim in view.replicated_volumes() {
         if let Some(mut found) = of_standby(view, claim) {
-            let users = uses.get(&claim.name).into_iter();
-            found.services.extend(users.flat_map(|it| &it.services));
+            found.services.extend(&uses.of(&claim.name).services);
             all.push(found);
         }
     }

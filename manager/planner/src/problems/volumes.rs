@@ -83,7 +83,7 @@ fn repair(reason: &str) -> &'static str {
 }
 
 pub(super) fn problems(view: &Store) -> Vec<Problem> {
-    let uses = LazyCell::new(|| volumes::uses(view));
+    let mut uses = volumes::Uses::new(view);
     let configured = LazyCell::new(|| backups::configured(view));
     let is_restoring = LazyCell::new(|| {
         let mut moves = view.volume_claims().filter_map(|it| it.moving.as_ref());
@@ -92,10 +92,10 @@ pub(super) fn problems(view: &Store) -> Vec<Problem> {
     let mut all = Vec::new();
     for claim in view.volume_claims() {
         let name = claim.name.as_str();
-        let users = || uses.get(name).into_iter().flat_map(|it| &it.services);
+        let mut users = || Vec::from_iter(uses.of(name).services.iter().copied());
         let is_lost = is_lost(view, claim);
         if let Some(reason) = is_lost.then(|| volumes::obstacle(view, claim)).flatten() {
-            let (advice, fix) = match users().next() {
+            let (advice, fix) = match users().first() {
                 Some(_) => remedy(view, claim),
                 None => (
                     "No service uses it. Restore it, or forget it".into(),
@@ -103,7 +103,7 @@ pub(super) fn problems(view: &Store) -> Vec<Problem> {
                 ),
             };
             let mut found = Problem {
-                services: users().copied().collect(),
+                services: users(),
                 ..Problem::new(Object::Volume.with(name), Kind::VolumeLost, reason)
             };
             if *is_restoring {
@@ -115,7 +115,7 @@ pub(super) fn problems(view: &Store) -> Vec<Problem> {
         if let Some((kind, reason)) = trouble(&claim.backups).filter(|_| is_wanted()) {
             let advice = repair(&reason);
             let found = Problem {
-                services: users().copied().collect(),
+                services: users(),
                 cause: Some(match is_lost {
                     true => Object::Volume.with(name),
                     false => Object::Node.with(claim.node),

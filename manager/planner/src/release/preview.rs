@@ -63,32 +63,24 @@ pub fn review(
             ..error
         })?;
         if let Outcome::ServiceCreated { warnings, .. } | Outcome::Warnings(warnings) = outcome {
-            let may_pass = warnings.iter().any(|text| text.contains("disabled"));
-            let routing = if may_pass {
-                Routing::of(&copy)
-            } else {
-                Routing::default()
-            };
-            let passing = disabled_routes(&copy, &routing, name);
+            let passing = disabled_routes(&copy, name);
             disabled.extend((!passing.is_empty()).then_some(name));
             let lasting = warnings.iter().filter(|text| !passing.contains(text));
             all.extend(lasting.map(|text| named(text)));
         }
     }
     // What a route has lacked may have been written after its service.
-    if !disabled.is_empty() {
-        let routing = Routing::of(&copy);
-        for name in disabled {
-            let now = disabled_routes(&copy, &routing, name);
-            all.extend(now.iter().map(|text| format!("service {name}: {text}")));
-        }
+    for name in disabled {
+        let now = disabled_routes(&copy, name);
+        all.extend(now.iter().map(|text| format!("service {name}: {text}")));
     }
     Ok(all)
 }
 
 /// Returns the warnings about the disabled routes of a service.
-fn disabled_routes(view: &Store, routing: &Routing, name: &str) -> Vec<String> {
-    let own = (view.service_by_name(name)).and_then(|service| routing.services.get(&service.id));
+fn disabled_routes(view: &Store, name: &str) -> Vec<String> {
+    let routing = Routing::of(view);
+    let own = (view.service_by_name(name)).and_then(|service| routing.services().get(&service.id));
     let routes = own.into_iter().flat_map(|it| &it.routes);
     routes.filter_map(why_disabled).collect()
 }

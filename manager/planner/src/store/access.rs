@@ -62,6 +62,7 @@ impl Store {
     pub(crate) fn without_grants(&self, stack: &str) -> Self {
         let mut copy = self.clone();
         copy.grants.remove(stack);
+        copy.routes.outdate_all();
         copy
     }
 
@@ -128,6 +129,7 @@ impl Store {
         touched: &mut ChangeSet,
     ) {
         // Routes depend on what is shared.
+        self.routes.outdate_all();
         touched.cluster = true;
         match grants {
             Some(grants) => drop(self.grants.insert(stack.to_owned(), grants.clone())),

@@ -51,8 +51,9 @@ impl Store {
             self.change(change, touched, &mut loose);
         }
         for key in loose {
-            self.drop_template(key);
+            self.drop_template(key, touched);
         }
+        self.refresh_routes();
         ApplyResult::Done
     }
 
@@ -184,6 +185,7 @@ impl Store {
         cluster.meta = self.stamp(self.cluster.as_ref().map(|old| old.meta));
         self.cluster = Some(Arc::new(cluster));
         touched.cluster = true;
+        self.routes.outdate_all();
         self.apply_volume_scope(touched);
     }
 
@@ -366,6 +368,9 @@ impl Store {
         if service.pending_delete {
             return;
         }
+        self.routes.outdate(service.name());
+        let spec = (service.meta.created_at, service.spec.clone());
+        self.routes.set(service.id, Some(spec));
         self.network_users
             .extend(networks_of(service).map(|network| (network, service.id)));
         self.names
@@ -387,6 +392,8 @@ impl Store {
     }
 
     fn unindex_service(&mut self, service: &Service) {
+        self.routes.outdate(service.name());
+        self.routes.set(service.id, None);
         for network in networks_of(service) {
             self.network_users.remove(&(network, service.id));
         }

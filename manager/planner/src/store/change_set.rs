@@ -36,7 +36,9 @@ pub struct ChangeSet {
     pub capacity: bool,
     /// Volumes whose claims changed, by the node that must be notified.
     pub volumes_by_node: BTreeMap<NodeId, BTreeSet<String>>,
-    /// A claim changed in a way that may concern tasks.
+    /// Claims that changed in a way that may concern their tasks, or that a service has ceased to name.
+    pub claims: BTreeSet<String>,
+    /// Something changed that may concern the tasks of any volume.
     pub volume_homes: bool,
     /// Names of the certificates that changed, or whose orders did.
     pub certificates: BTreeSet<String>,
@@ -67,6 +69,7 @@ impl ChangeSet {
         self.starts.extend(other.starts);
         self.certificates.extend(other.certificates);
         self.holders |= other.holders;
+        self.claims.extend(other.claims);
         self.volume_homes |= other.volume_homes;
         for (node, names) in other.volumes_by_node {
             self.volumes_by_node.entry(node).or_default().extend(names);

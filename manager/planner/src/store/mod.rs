@@ -25,13 +25,16 @@ mod index;
 mod keyvalue;
 mod network;
 mod nodes;
+mod pairs;
 mod payload;
 mod releases;
 mod restricted;
+mod routes;
 mod scale;
 mod snapshot;
 mod template;
 mod text;
+mod volume_users;
 mod volumes;
 
 #[cfg(test)]
@@ -51,6 +54,8 @@ pub use keyvalue::{StoreSize, Values};
 pub(crate) use network::mtu;
 pub use network::network_row;
 pub use releases::StoredRelease;
+pub(crate) use routes::{Routes, has_labels};
+pub use routes::{ServiceRoutes, wildcard_on_disk};
 pub(crate) use scale::{NOT_READY, clamp};
 pub use snapshot::{SNAPSHOT_VERSION, Snapshot};
 
@@ -114,6 +119,7 @@ pub struct Store {
     followers: OrdSet<(String, ServiceId)>,
     /// Parsed labels of the services that have any automation.
     automations: OrdMap<ServiceId, Arc<Automation>>,
+    routes: Routes,
     texts: text::Texts,
     networks: OrdMap<NetworkId, Arc<Network>>,
     network_names: OrdMap<Arc<str>, NetworkId>,
@@ -139,6 +145,7 @@ pub struct Store {
     payload_rollovers: OrdSet<PayloadId>,
     volumes: OrdMap<String, Arc<VolumeClaim>>,
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
+    volume_users: volume_users::VolumeUsers,
     moving_volumes: OrdSet<String>,
     replicated_volumes: OrdSet<String>,
     strays: OrdMap<NodeId, Arc<[StrayCopy]>>,

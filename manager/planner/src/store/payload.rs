@@ -148,6 +148,7 @@ impl Store {
 
     /// Adds a row and its index entries.
     pub(super) fn insert_payload(&mut self, payload: Arc<Payload>) {
+        self.routes.outdate(payload.name());
         self.payload_names
             .insert((payload.kind, payload.name().into()), payload.id);
         if payload.rollover {
@@ -157,6 +158,7 @@ impl Store {
     }
 
     fn unindex_payload(&mut self, payload: &Payload) {
+        self.routes.outdate(payload.name());
         self.payload_names
             .remove(&(payload.kind, Arc::from(payload.name())));
         self.payload_rollovers.remove(&payload.id);

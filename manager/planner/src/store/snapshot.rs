@@ -273,6 +273,7 @@ impl Store {
             store.request_order.push_back(id);
             store.outcomes.insert(id, outcome);
         }
+        store.refresh_routes();
         Ok(store)
     }
 }

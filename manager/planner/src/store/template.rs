@@ -1,9 +1,9 @@
-//! Templates in the store: creation, deletion, and the index of the payloads that they refer to.
+//! Templates in the store: creation, deletion, and the indexes of the payloads and volumes that they name.
 //!
 //! Invariant: a template exists as long as a task names it, or its service as the current or
 //! previous one.
 
-use super::{Store, TemplateRow};
+use super::{ChangeSet, Store, TemplateRow};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::{PayloadId, ServiceId};
@@ -16,6 +16,7 @@ impl Store {
         if self.templates.contains_key(&key) {
             return;
         }
+        self.volume_users.add(template);
         self.payload_templates
             .extend(payloads_of(template).map(|payload| (payload, key.0, key.1)));
         self.templates.insert(
@@ -28,13 +29,16 @@ impl Store {
     }
 
     /// Deletes a template that no task and no spec references.
-    pub(super) fn drop_template(&mut self, key: (ServiceId, u64)) {
+    pub(super) fn drop_template(&mut self, key: (ServiceId, u64), touched: &mut ChangeSet) {
         if self.is_template_named(&key.0, key.1)
             || self.templates.get(&key).is_none_or(|row| row.tasks > 0)
         {
             return;
         }
         if let Some(row) = self.templates.remove(&key) {
+            self.volume_users.remove(&row.template);
+            let claims = self.claims_in(&row.template).into_iter();
+            touched.claims.extend(claims.map(str::to_owned));
             for payload in payloads_of(&row.template) {
                 self.payload_templates.remove(&(payload, key.0, key.1));
             }

@@ -36,6 +36,8 @@ impl Store {
         assert_eq!(self.payload_names, rebuilt.payload_names);
         assert_eq!(self.payload_templates, rebuilt.payload_templates);
         assert_eq!(self.payload_rollovers, rebuilt.payload_rollovers);
+        assert_eq!(self.volume_users, rebuilt.volume_users);
+        self.routes.assert_equals(&rebuilt.routes);
         let references = |store: &Self| {
             store
                 .templates

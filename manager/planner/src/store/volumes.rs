@@ -9,8 +9,8 @@ use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{
-    CopyState, Kinship, MoveProgress, StandbyProgress, StrayCopy, SwarmBackups, VolumeClaim,
-    VolumeReport, settings,
+    CopyState, Kinship, MAX_CLAIMS, MoveProgress, StandbyProgress, StrayCopy, SwarmBackups,
+    VolumeClaim, VolumeReport, settings,
 };
 
 impl Store {
@@ -108,7 +108,12 @@ impl Store {
         touched: &mut ChangeSet,
     ) {
         let old = self.volumes.remove(name);
-        touched.volume_homes |= old.as_deref().map(decisive) != new.as_deref().map(decisive);
+        if old.as_deref().map(decisive) != new.as_deref().map(decisive) {
+            touched.claims.insert(name.to_owned());
+            // Others may wait for the end of a move, or for room.
+            touched.volume_homes |= old.as_ref().is_some_and(|old| old.moving.is_some())
+                || self.volumes.len() + 1 >= MAX_CLAIMS;
+        }
         for node in old.iter().chain(&new).flat_map(|claim| claim.nodes()) {
             let names = touched.volumes_by_node.entry(node).or_default();
             names.insert(name.to_owned());

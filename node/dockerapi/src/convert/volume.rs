@@ -79,7 +79,7 @@ pub fn write_stray(store: &Store, node: NodeId, stray: &StrayCopy) -> api::Clust
 pub fn write_claim(
     store: &Store,
     claim: &VolumeClaim,
-    used: Option<&Use>,
+    used: &Use,
     configured: Option<&Configured<'_>>,
 ) -> api::ClusterVolume {
     let stray = strays::best(store, claim).map(|(_, kinship)| kinship);
@@ -95,7 +95,7 @@ pub fn write_claim(
         ClaimState::Lost if stray.is_some() => "not at home",
         ClaimState::Lost => "lost",
     };
-    let services = used.into_iter().flat_map(|used| &used.services);
+    let services = used.services.iter();
     let services = services.filter_map(|id| Some(store.service(id)?.name().to_owned()));
     let mut services: Vec<String> = services.collect();
     services.sort();

@@ -18,14 +18,14 @@ use wsw_planner::{Store, access, backups, control, volumes};
 pub async fn list(call: Call) -> Answer {
     let filters = call.query.filters(&["name"])?;
     let store = call.view().await?;
-    let (uses, configured) = (volumes::uses(&store), backups::configured(&store));
+    let (mut uses, configured) = (volumes::Uses::new(&store), backups::configured(&store));
     let claims = || (store.volume_claims()).filter(|claim| filters.matches_name(&claim.name));
     let standbys = BTreeSet::from_iter(claims().filter_map(|claim| claim.replication.node()));
     let asked = standbys.into_iter().filter(|node| store.answers(node));
     let ages = join_all(asked.map(|node| call.backend.standby_ages(node))).await;
     let ages = BTreeMap::from_iter(ages.into_iter().flatten());
     let shown = claims().map(|claim| {
-        let (used, backups) = (uses.get(&claim.name), configured.get(claim.name.as_str()));
+        let (used, backups) = (uses.of(&claim.name), configured.get(claim.name.as_str()));
         let age = claim.replication.id().and_then(|id| ages.get(&id).copied());
         ClusterVolume {
             standby: volume::write_standby(&store, claim, age),

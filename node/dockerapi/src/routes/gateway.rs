@@ -48,7 +48,7 @@ pub async fn list(call: Call) -> Answer {
     }
     routes.sort_by(|a, b| (&a.name, &a.service, &a.url).cmp(&(&b.name, &b.service, &b.url)));
     let mut warnings = routing.warnings.clone();
-    for (id, own) in &routing.services {
+    for (id, own) in routing.services() {
         let name = view.service(id).map(|it| it.name()).unwrap_or_default();
         let all = own.errors.iter().chain(&own.warnings);
         warnings.extend(all.map(|text| format!("service {name}: {text}")));
