@@ -1,0 +1,61 @@
+# The group `growth` of `scripts/bench`: the CPU time of a node that gets many objects of one kind, one request
+# after the other. The peer `tenth` is the same build with a tenth of them, so 10 is the ratio of linear growth.
+# shellcheck shell=bash disable=SC2154,SC2034
+
+objects=${OBJECTS:-1000}
+# By kind: the labels of a service, its mounts, and its other fields. @ stands for the object's number.
+declare -A service_of=(
+  [services]='||'
+  [routes]='"wsw.http.route":"s@.example.org","wsw.http.tls":"off"||'
+  [certificates]='"wsw.http.route":"s@.localhost"||'
+  [ports]='||,"EndpointSpec":{"Ports":[{"TargetPort":80}]}'
+  [volumes]='|{"Type":"volume","Source":"v@","Target":"/data"}|'
+  [backups]='"wsw.volume.backup":"0 0 1 1 *","wsw.volume.backup.to":"/unused","wsw.volume.backup.secret":"key"|{"Type":"volume","Source":"v@","Target":"/data"}|'
+  [schedules]='"wsw.cron":"0 0 1 1 *"||,"Mode":{"ReplicatedJob":{}}'
+)
+
+# Prints a configuration for curl with one request for each object.
+requests() { # KIND COUNT IMAGE
+  local path=$1 body labels mounts rest number
+  case $1 in
+    secrets) body='{"Name":"s@","Data":"eA=="}' ;;
+    networks) body='{"Name":"s@","Driver":"overlay"}' ;;
+    *)
+      IFS='|' read -r labels mounts rest <<<"${service_of[$1]}"
+      path=services body='{"Name":"s@","Labels":{'$labels'},"TaskTemplate":{"ContainerSpec":{"Image":"IMAGE","Mounts":['$mounts']}}'$rest'}'
+      ;;
+  esac
+  for number in $(seq "$2"); do
+    [ "$number" = 1 ] || echo next
+    rest=${body//@/$number}
+    printf 'url = http://wsw/%s/create\nunix-socket = %s\njson = %s\nfail-with-body\n' "$path" "$base/1/s" "${rest/IMAGE/$3}"
+  done
+}
+
+runs_tasks() { [ "$(at 1 info --format '{{.ContainersRunning}}')" = "$1" ]; } # COUNT
+
+# Prints the milliseconds of CPU time of a new swarm's daemon and gateway, until all tasks of the objects run.
+growth_cost() ( # SIDE KIND
+  local count=$objects before
+  [ "$1" != tenth ] || count=$((objects / 10))
+  trap 'set +e; stop_nodes; rm -rf --one-file-system "$base/1" "$execs/1"' EXIT
+  builds=("${1/tenth/wsw}")
+  start_swarms 1
+  printf %s RESTIC_PASSWORD=word | at 1 secret create key - >/dev/null
+  at 1 service create -q --name first "$root/guest-examples/target/wasm32-wasip2/release/hello_http.wasm" >/dev/null
+  requests "$2" "$count" "$(at 1 service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' first)" >"$base/requests"
+  before=$(cpu_time "${daemon_of[1]}")
+  curl -sS --fail-early --noproxy '*' -K "$base/requests" >"$base/answers" || die "$2: $(tail -n 1 "$base/answers")"
+  [[ $2 =~ secrets|networks|schedules ]] || await runs_tasks $((count + 1))
+  mapfile -t pids < <(processes "${builds[0]}")
+  divide $(($(cpu_time "${pids[@]}") - before)) 1000
+)
+
+measure_growth() {
+  local kind
+  "$root/scripts/guests"
+  beside tenth
+  for kind in ${KINDS:-services routes certificates ports volumes backups schedules secrets networks}; do
+    compare "CPU time to create $objects $kind" ms growth_cost "$kind"
+  done
+}
