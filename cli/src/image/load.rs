@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http::Method;
 use hyper::body::Incoming;
 use serde_json::Value;
+use std::time::Duration;
 use wsw_engine_types::image::Line;
 
 use crate::{
@@ -62,18 +63,29 @@ async fn send(
         .await
 }
 
-/// Loads an archive from memory; prints nothing on success.
+/// Loads an archive with WebAssembly from memory. A terminal shows how long the daemon has been compiling.
 pub async fn bytes(session: &Session, archive: Bytes) -> Result<(), Error> {
-    let answer = session
-        .client
-        .stream(
-            Method::POST,
-            "/images/load",
-            &[("quiet", "1".into())],
-            Some((TAR, archive)),
-        )
-        .await?;
-    show(answer, false).await
+    let load = async {
+        let (query, body) = ([("quiet", "1".into())], Some((TAR, archive)));
+        let answer = (session.client).stream(Method::POST, "/images/load", &query, body);
+        show(answer.await?, false).await
+    };
+    let mut seconds = 0;
+    let count = async {
+        loop {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            seconds += 1;
+            output::print_error(&format!("\rCompiling WebAssembly: {seconds} s"));
+        }
+    };
+    let loaded = tokio::select! {
+        loaded = load => loaded,
+        never = count, if output::stderr_is_terminal() => never,
+    };
+    if seconds > 0 {
+        output::print_error("\n");
+    }
+    loaded
 }
 
 /// Prints the messages; an error among them becomes the command's error.
