@@ -208,4 +208,6 @@ pub struct Code {
     pub used: Time,
     /// Number of tasks that use it.
     pub tasks: u64,
+    /// It is what the code of several modules is made from, and belongs to no image.
+    pub is_stencil: bool,
 }

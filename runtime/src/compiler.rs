@@ -4,6 +4,7 @@
 //! ```text
 //! compiled/<module>-<engine>.cwasm            code for this node
 //! compiled/<module>-<other>-<engine>.cwasm    code for another engine, made by this one
+//! compiled/<stencil>-stencil-…              the same for a stencil, which several modules share
 //! compiled/<name of the code>.sha256          its checksum
 //! ```
 //! After an update, code of the previous engine stays while shims of that engine run: a shim of an
@@ -17,6 +18,7 @@
 //! Never: reads a module itself.
 
 mod checksums;
+mod stencils;
 
 use async_trait::async_trait;
 use sha2::{Digest, Sha256};
@@ -80,11 +82,22 @@ pub(crate) struct Compiler {
     suffix: String,
     is_eager: bool,
     slots: Semaphore,
-    verified: checksums::Verified,
+    /// Held while a stencil is compiled, so that a second module with it waits for the result.
+    stencils: tokio::sync::Mutex<()>,
+    verified: Arc<checksums::Verified>,
 }
 
 /// File that is removed unless it was renamed.
 struct UnfinishedFile(PathBuf);
+
+impl UnfinishedFile {
+    async fn publish(self, code: PathBuf) -> Result<()> {
+        let from = self.0.clone();
+        files::blocking(move || checksums::publish(&from, &code))
+            .await?
+            .map_err(|e| Error::io("keep compiled code", &e))
+    }
+}
 
 impl Drop for UnfinishedFile {
     fn drop(&mut self) {
@@ -160,7 +173,8 @@ impl Compiler {
             is_eager: engine.compiles && memory() >= ENOUGH_MEMORY,
             engine,
             slots: Semaphore::new(AT_ONCE),
-            verified: checksums::Verified::default(),
+            stencils: tokio::sync::Mutex::default(),
+            verified: Arc::default(),
         };
         this.sweep(|name| {
             let code = name.trim_end_matches(checksums::SUFFIX);
@@ -200,20 +214,33 @@ impl Compiler {
         module: &Path,
         arguments: &[String],
     ) -> Result<Description> {
-        let temp = UnfinishedFile(files::temporary(&self.directory));
-        let output = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&temp.0);
-        let output =
-            output.map_err(|e| Error::io(format_args!("write {}", temp.0.display()), &e))?;
+        match Box::pin(self.make_by_stencil(&target, module, arguments)).await {
+            Ok(Some(described)) => return Ok(described),
+            Ok(None) => {}
+            // What is wrong with the module itself shows again.
+            Err(error) => tracing::debug!(%error, "compiling a module without its stencil"),
+        }
+        self.make_whole(target, module, arguments).await
+    }
+
+    async fn make_whole(
+        &self,
+        target: PathBuf,
+        module: &Path,
+        arguments: &[String],
+    ) -> Result<Description> {
+        let (temp, output) = self.new_file()?;
         let described = self.run(module, output.into(), arguments).await?;
-        let from = temp.0.clone();
-        files::blocking(move || checksums::publish(&from, &target))
-            .await?
-            .map_err(|e| Error::io("keep compiled code", &e))?;
-        Ok(described)
+        temp.publish(target).await.map(|()| described)
+    }
+
+    fn new_file(&self) -> Result<(UnfinishedFile, File)> {
+        let temp = UnfinishedFile(files::temporary(&self.directory));
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        let file = (options.open(&temp.0))
+            .map_err(|e| Error::io(format_args!("write {}", temp.0.display()), &e))?;
+        Ok((temp, file))
     }
 
     /// Reports whether this node compiles for an engine at all.
@@ -409,6 +436,7 @@ impl Compile for Compiler {
                 made,
                 used,
                 tasks: 0,
+                is_stencil: name.contains(stencils::MARK),
             });
             code.size += data.len();
             code.made = code.made.min(made);

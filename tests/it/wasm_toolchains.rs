@@ -76,3 +76,42 @@ fn watch_replaces_the_guest_unless_the_file_is_broken() {
     assert_eq!(watch.end(), 0);
     assert_eq!(node.line("ps -aq").ok(), "");
 }
+
+/// A command whose memory is as full as that of an interpreter. It succeeds if its global equals the first
+/// byte of its data.
+fn interpreter(data: &str, global: u8) -> String {
+    format!(
+        r#"(component
+        (core module $m (memory 33) (data (i32.const 0) "{data}") (data (i32.const 64) "{}")
+            (global $own (mut i32) (i32.const {global}))
+            (func (export "run") (result i32) (i32.ne (i32.load8_u (i32.const 0)) (global.get $own))))
+        (core instance $i (instantiate $m))
+        (func $run (result (result)) (canon lift (core func $i "run")))
+        (instance $run (export "run" (func $run)))
+        (export "wasi:cli/run@0.2.3" (instance $run)))"#,
+        "x".repeat(2 << 20)
+    )
+}
+
+#[test]
+fn programs_of_one_interpreter_share_its_compilation() {
+    use std::os::unix::fs::MetadataExt;
+    let mut node = Node::swarm();
+    let mut inodes = std::collections::BTreeSet::new();
+    for (data, global, code) in [("a", b'a', 0), ("b", b'a', 1), ("b", b'b', 0)] {
+        let file = assemble(&node, &interpreter(data, global));
+        let exited = node.line(&format!("run --rm {}", file.display()));
+        assert_eq!(exited.code, code, "{exited}");
+        let cache = std::fs::read_dir(node.data_root().join("images/compiled")).unwrap();
+        for entry in cache.map(Result::unwrap) {
+            let name = entry.file_name().into_string().unwrap();
+            if name.contains("-stencil-") && name.ends_with(".cwasm") {
+                let status = entry.metadata().unwrap();
+                inodes.insert((status.ino(), status.created().ok()));
+            }
+        }
+        assert_eq!(inodes.len(), 1);
+        node.terminate();
+        node.restart();
+    }
+}

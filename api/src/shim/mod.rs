@@ -76,6 +76,9 @@ pub const STDIN: &str = "stdin";
 /// FIFOs beside [`STDIN`]. Each one that has a reader at `Start` gets its stream, besides the log.
 pub const STDOUT: &str = "stdout";
 pub const STDERR: &str = "stderr";
+/// Data in a memory from which on a component is compiled by way of its stencil. An interpreter that has
+/// loaded its program has 3 MiB and more.
+pub const MIN_STENCIL_DATA: u64 = 2 << 20;
 /// Default number of instances of one shim (`vm.max_map_count` limits it).
 pub const DEFAULT_CAPACITY: u32 = 5_000;
 

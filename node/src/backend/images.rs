@@ -336,9 +336,10 @@ impl ImageStore for DaemonBackend {
     async fn image_check(&self, reference: &str, auth: Option<RegistryAuth>) -> Result<()> {
         // Only a manager accepts services.
         self.node.manager()?;
-        self.store()
-            .check_for_service(reference, auth.as_ref())
-            .await
+        let images = self.node.runtime.images();
+        images.check_for_service(reference, auth.as_ref()).await?;
+        images.compile_ahead(reference);
+        Ok(())
     }
 
     async fn image_tag(&self, reference: &str, name: &str) -> Result<()> {

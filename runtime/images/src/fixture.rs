@@ -150,6 +150,7 @@ impl Compile for FakeCompiler {
                 made: wsw_api::Time(0),
                 used: wsw_api::Time(at),
                 tasks: 0,
+                is_stencil: false,
                 module,
             }
         };

@@ -34,7 +34,7 @@ fn checksum_file(code: &Path) -> PathBuf {
     path.into()
 }
 
-fn digest(code: &Path) -> io::Result<String> {
+pub(super) fn digest(code: &Path) -> io::Result<String> {
     Ok(copy_hashed(&mut File::open(code)?, &mut io::sink())?.0)
 }
 

@@ -49,8 +49,19 @@ pub struct CompileArgs {
     pub target: Option<CodeTarget>,
     /// Key of the engine that will load the code.
     pub engine: Option<String>,
-    /// Only read the module and report its kind.
-    pub describe: bool,
+    pub step: Step,
+}
+
+/// What `wasm-compile` does with its module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    Compile,
+    /// Only reads it and reports its kind.
+    Describe,
+    /// Writes its stencil.
+    Split,
+    /// Turns the artefact of its stencil into its own.
+    Fill,
 }
 
 /// Reason why the arguments were rejected.
@@ -128,14 +139,22 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
 /// Reads the arguments of `wasm-compile`.
 pub fn compile(args: &[String]) -> Result<CompileArgs, Error> {
     let (mut memory, mut triple, mut features, mut engine) = (None, None, None, None);
-    let mut describe = false;
+    let mut step = Step::Compile;
     each(args, |name, value| {
         match name {
             "--memory" => memory = Some(value.parse().ok().filter(|n| *n > 0)?),
             "--target" => triple = Some(value.to_owned()),
             "--features" => features = Some(cpu_features(value)?),
             "--engine" => engine = Some(value.to_owned()),
-            "--describe" => describe = value.parse().ok()?,
+            "--describe" | "--stencil" => {
+                step = match (name, value) {
+                    ("--describe", "false") => step,
+                    ("--describe", "true") => Step::Describe,
+                    ("--stencil", "split") => Step::Split,
+                    ("--stencil", "fill") => Step::Fill,
+                    _ => return None,
+                }
+            }
             _ => return Some(false),
         }
         Some(true)
@@ -150,7 +169,7 @@ pub fn compile(args: &[String]) -> Result<CompileArgs, Error> {
             features: features.unwrap_or_default(),
         }),
         engine,
-        describe,
+        step,
     })
 }
 
@@ -216,7 +235,7 @@ mod tests {
                 memory: 5,
                 target: None,
                 engine: None,
-                describe: false
+                step: Step::Compile
             }
         );
     }
@@ -228,7 +247,10 @@ mod tests {
         let target = args.target.unwrap();
         assert_eq!(target.triple, "aarch64-unknown-linux-gnu");
         assert_eq!(target.features, ["has_fp16", "has_lse"]);
-        assert_eq!((args.engine.as_deref(), args.describe), (Some("k"), true));
+        assert_eq!(
+            (args.engine.as_deref(), args.step),
+            (Some("k"), Step::Describe)
+        );
         // A target without features has an empty list.
         let args = ["--memory", "5", "--target", "pulley32", "--features", ""].map(str::to_owned);
         let target = compile(&args).unwrap().target.unwrap();

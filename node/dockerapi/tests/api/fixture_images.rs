@@ -228,6 +228,7 @@ impl ImageStore for Fixture {
             made: Time(0),
             used: Time(1),
             tasks,
+            is_stencil: false,
         };
         vec![code(0), code(2)]
     }

@@ -31,7 +31,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Images {
     /// Fails if the image of a new service is a Wasm image at a registry that cannot run here.
-    /// Stores it otherwise; its code is compiled for the first task.
+    /// Stores it otherwise; the client does not wait for its code.
     pub async fn check_for_service(
         &self,
         name: &str,

@@ -91,6 +91,19 @@ impl Images {
         Ok((path, held))
     }
 
+    /// Begins to compile an image that was stored without its code, so that its first task finds that. Small
+    /// nodes leave this to the task. Errors appear there, too.
+    pub fn compile_ahead(self: &Arc<Self>, name: &str) {
+        let (images, found) = (self.clone(), self.of_task(name));
+        if let Some(image) = found.ok().filter(|_| self.compiler.is_eager()) {
+            tokio::spawn(async move {
+                for module in image.modules() {
+                    let _ = images.artifact(module).await;
+                }
+            });
+        }
+    }
+
     /// Returns true if this file of the cache exists and is undamaged.
     pub(super) async fn has_code(&self, path: &Path) -> Result<bool> {
         let (compiler, path) = (self.compiler.clone(), path.to_owned());
@@ -154,6 +167,7 @@ mod tests {
             made: Time(0),
             used: Time(used),
             tasks,
+            is_stencil: false,
         }
     }
 

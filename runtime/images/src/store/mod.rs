@@ -143,7 +143,7 @@ impl Images {
         compiler
             .kept()
             .iter()
-            .filter(|code| index.description_of(&code.module).is_none())
+            .filter(|code| !code.is_stencil && index.description_of(&code.module).is_none())
             .for_each(|code| compiler.forget(&code.module));
         let snapshots = Snapshots::open(root)?;
         snapshots.sweep(&index);

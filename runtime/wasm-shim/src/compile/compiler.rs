@@ -12,13 +12,17 @@ use super::{
     input::{Error, Form, first_line, form},
     normalize::normalize,
     skeleton::skeleton,
+    stencil,
 };
 use crate::{
     linker,
     target::{compiler_config, host_config, own_target},
 };
 use wasmtime::{Engine, Module, component::Component};
-use wsw_api::{code::CodeTarget, shim::Description};
+use wsw_api::{
+    code::CodeTarget,
+    shim::{Description, Kind},
+};
 
 /// Module with one empty function.
 const SMALLEST: &[u8] = b"\0asm\x01\0\0\0\x01\x04\x01\x60\0\0\x03\x02\x01\0\x0a\x04\x01\x02\0\x0b";
@@ -56,6 +60,14 @@ impl Compiler {
         Ok(compiler)
     }
 
+    /// Checks a file, and returns its stencil; that is empty if it has none.
+    pub fn split(&self, bytes: &[u8]) -> Result<(Description, Vec<u8>), Error> {
+        let bytes = &*normalize(bytes)?;
+        let described = describe::file(&self.host, bytes)?;
+        let (stencil, _) = stencil::split(bytes).unwrap_or_default();
+        Ok((described, stencil))
+    }
+
     /// Compiles a module or a component. Its imports are checked first, which takes a small part of the
     /// time.
     pub fn compile(&self, bytes: &[u8]) -> Result<(Description, Vec<u8>), Error> {
@@ -88,6 +100,14 @@ impl Compiler {
     }
 }
 
+/// Turns the artefact of a component's stencil into its own. The description says nothing: the file was
+/// checked when it was split.
+pub fn fill(bytes: &[u8], mut artefact: Vec<u8>) -> Result<(Description, Vec<u8>), Error> {
+    let filled = stencil::split(&normalize(bytes)?).and_then(|(_, own)| own.fill(&mut artefact));
+    filled.ok_or_else(|| Error::Invalid("the code of its stencil lacks a mark".into()))?;
+    Ok((Kind::Command.into(), artefact))
+}
+
 fn invalid(error: wasmtime::Error) -> Error {
     Error::Invalid(first_line(&format!("{error:#}")))
 }
@@ -97,7 +117,6 @@ mod tests {
     use super::*;
     use crate::target::INTERPRETS;
     use wasmtime::Precompiled;
-    use wsw_api::shim::Kind;
 
     const MODULE: &str = r#"(module
         (import "wasi_snapshot_preview1" "sched_yield" (func $yield (result i32)))

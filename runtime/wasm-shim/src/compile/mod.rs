@@ -1,6 +1,7 @@
 //! Compiler process: reads a module from stdin, writes the artefact to stdout and a
 //! [`CompileReport`] as the last line of stderr. With `--describe` it only reads the module, which
-//! also works in a binary without the compiler.
+//! also works in a binary without the compiler. With `--stencil split` it writes the module's stencil
+//! instead, or nothing. With `--stencil fill` stdout is a file with the stencil's artefact, which it changes.
 //!
 //! Owns: the checks of the arguments, and the order of the steps.
 //! Invariants: an artefact is written only after the shim's own linker has accepted the module. The
@@ -16,10 +17,14 @@ mod limits;
 mod normalize;
 mod outline;
 #[cfg(feature = "compiler")]
+mod sections;
+#[cfg(feature = "compiler")]
 mod skeleton;
+#[cfg(feature = "compiler")]
+mod stencil;
 
 use crate::{
-    args::{self, CompileArgs},
+    args::{self, CompileArgs, Step},
     sandbox,
     target::{engine_key, host_config, own_target},
 };
@@ -84,11 +89,11 @@ fn run(args: &[String]) -> Result<Description, Error> {
 }
 
 /// Function from a file to its description and artefact; the artefact is empty after `--describe`.
-type Work = Box<dyn Fn(&[u8]) -> Result<(Description, Vec<u8>), Error>>;
+type Work = Box<dyn FnOnce(&[u8]) -> Result<(Description, Vec<u8>), Error>>;
 
 /// Creates the engines, which has to precede the sandbox.
 fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
-    if args.describe {
+    if args.step == Step::Describe {
         let engine = Engine::new(&host_config())
             .map_err(|error| Error::Target(target.triple.clone(), format!("{error:#}")))?;
         return Ok(Box::new(move |bytes: &[u8]| {
@@ -101,10 +106,28 @@ fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
     #[cfg(feature = "compiler")]
     {
         let compiler = compiler::Compiler::new(target)?;
-        Ok(Box::new(move |bytes: &[u8]| compiler.compile(bytes)))
+        Ok(match args.step {
+            Step::Split => Box::new(move |bytes: &[u8]| compiler.split(bytes)),
+            Step::Fill => {
+                let artefact = read_output().map_err(Error::Read)?;
+                Box::new(move |bytes: &[u8]| compiler::fill(bytes, artefact))
+            }
+            Step::Compile | Step::Describe => Box::new(move |bytes: &[u8]| compiler.compile(bytes)),
+        })
     }
     #[cfg(not(feature = "compiler"))]
     Err(Error::NoCompiler)
+}
+
+/// Reads the file that is stdout, and prepares it to be overwritten.
+#[cfg(feature = "compiler")]
+fn read_output() -> io::Result<Vec<u8>> {
+    use std::{io::Seek, os::fd::AsFd};
+    let mut file = std::fs::File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let mut bytes = Vec::new();
+    file.rewind()?;
+    file.read_to_end(&mut bytes)?;
+    file.rewind().map(|()| bytes)
 }
 
 #[cfg(test)]
