@@ -16,7 +16,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, VolumeId};
 use wsw_api::mount::volume_name;
 use wsw_api::time::Time;
-use wsw_api::volume::{ClaimState, Kinship, MAX_CLAIMS, Repository, VolumeClaim};
+use wsw_api::volume::{ClaimState, Kinship, MAX_CLAIMS, Repository, StrayCopy, VolumeClaim};
 
 fn done(guards: Vec<Guard>, change: Change) -> Decision {
     Decision {
@@ -71,13 +71,21 @@ pub(super) fn claim(
 ) -> Result<Decision> {
     let state = ClaimState::Unconfirmed;
     let old = find_or_make(view, name, node, state, mint)?;
-    // The claim would begin an empty volume, and end the standby that has the only copy.
-    let is_empty =
-        standbys::is_homeless(view, &old) && view.strays_of(name).all(|(holder, _)| holder != node);
-    let standby = view.standby_with_copy(&old);
-    if let Some(standby) = standby.filter(|it| *it == node || (is_empty && !view.is_down(it))) {
+    // The claim would begin with an empty or older volume, and end the standby that has the only current copy.
+    let is_current = |(holder, stray): (NodeId, &StrayCopy)| {
+        holder == node && stray.kinship(Some(&old)) >= Kinship::Same
+    };
+    let is_worse = standbys::is_homeless(view, &old) && !view.strays_of(name).any(is_current);
+    if let Some(standby) = (view.standby_with_copy(&old)).filter(|it| *it == node || is_worse) {
+        let (first, last) = match view.is_down(&standby) {
+            true => (
+                "start it and ",
+                ", or remove the node if it is gone for good",
+            ),
+            false => ("", ""),
+        };
         return Err(Error::conflict(format!(
-            "{} is the standby of volume {name}; use its copy with `wsw volume promote {name}`",
+            "{} is the standby of volume {name}; {first}use its copy with `wsw volume promote {name}`{last}",
             volumes::node_name(view, &standby)
         )));
     }

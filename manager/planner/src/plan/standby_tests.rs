@@ -2,6 +2,7 @@
 
 use super::claim_tests::{PRESENT, report, set_availability, wanted, with_volume};
 use crate::fixture::{World, node_id};
+use crate::problems::{Facts, Problems};
 use crate::{standbys, strays};
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
@@ -249,6 +250,48 @@ fn only_copy_is_recommended_and_not_given_up() {
     for text in texts {
         assert!(text.contains("`wsw volume promote"), "{text}");
     }
+}
+
+#[test]
+fn neither_an_older_copy_nor_an_absent_standby_lets_a_claim_pass() {
+    let (mut world, _) = replicated();
+    let old = StrayCopy {
+        name: "data".into(),
+        stamp: world.store.volume_claim("data").unwrap().copy,
+        aside: Some(".old-1".into()),
+    };
+    let (node, rows) = (node_id(3), vec![old]);
+    world.apply(vec![Change::SetStrays { node, rows }]);
+    for (down, advice) in [(1, "; use its copy"), (2, "; start it and use its copy")] {
+        set_state(&mut world, down, NodeState::Down);
+        let name = "data".into();
+        let refusal = world.write(Write::ClaimVolume { name, node }).unwrap_err();
+        assert!(refusal.message.contains(advice), "{refusal:?}");
+    }
+    world.apply(vec![Change::RemoveNode(node_id(2))]);
+    let name = "data".into();
+    world.write(Write::ClaimVolume { name, node }).unwrap();
+}
+
+#[test]
+fn loss_after_a_failover_points_to_the_old_home() {
+    let (mut world, _) = protected();
+    set_state(&mut world, 1, NodeState::Down);
+    ask(&mut world, 2, &BOTH, Request::Expire(Time(7)));
+    report(&mut world, "data", CopyState::Missing);
+    let facts = Facts {
+        now: world.now,
+        has_leader: true,
+        unreachable: Default::default(),
+        failing: None,
+        read_certificate: |_| None,
+    };
+    let all = Problems::of(&world.store, &facts);
+    let advice = Vec::from_iter(all.iter().map(|it| it.remedy())).join("\n");
+    for wanted in ["before its failover", "Keep the old copy on n1"] {
+        assert!(advice.contains(wanted), "{advice}");
+    }
+    assert!(!advice.contains("empty volume"), "{advice}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use crate::volumes::node_name;
 use crate::{Store, standbys, volumes};
 use wsw_api::problem::{Kind, Object};
 use wsw_api::time::HOUR;
-use wsw_api::volume::{StandbyProgress, VolumeClaim};
+use wsw_api::volume::{ClaimState, StandbyProgress, VolumeClaim};
 
 pub(super) fn problems(view: &Store) -> Vec<Problem> {
     let mut uses = volumes::Uses::new(view);
@@ -65,8 +65,12 @@ fn failed_over(view: &Store, claim: &VolumeClaim) -> Option<Problem> {
         ..Problem::new(Object::Volume.with(&claim.name), Kind::FailedOver, reason)
     };
     Some(match copy {
+        _ if claim.state == ClaimState::Lost => found.fixed_by(
+            format!("Keep the old copy on {from}: the new home has lost the volume. See its copies"),
+            "wsw volume ls --cluster",
+        ),
         Some((_, copy)) => found.fixed_by(
-            format!("Take what you need from the old copy. Then remove it, on {from}"),
+            format!("Check that the volume has all earlier data, and take what you need from the old copy. Then remove it, on {from}"),
             format!(
                 "wsw volume rm {}",
                 copy.aside.as_ref().unwrap_or(&claim.name)

@@ -25,19 +25,21 @@ pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
     let is_lost = is_lost(view, claim);
     let is_closed = home.is_some_and(|it| it.spec.availability != Availability::Active);
     let has_backups = claim.backups.last.is_some() || claim.backups.since.is_some();
+    let standby = view.standby_with_copy(claim);
+    let left = claim.replication.promotion.as_ref().map(|it| it.from);
+    let is_old_home_down = left.is_some_and(|it| claim.moved_from == Some(it) && view.is_down(&it));
     let (advice, fix) = match strays::best(view, claim) {
         _ if !is_lost && is_closed && view.answers(&claim.node) => {
             let fix = format!("wsw node update --availability active {}", claim.node);
             return ("Let the volume's node take tasks again".into(), fix);
         }
-        best if best.is_none_or(|(_, kinship)| kinship < Kinship::Same)
-            && view.standby_with_copy(claim).is_some() =>
-        {
-            (
-                "use the copy of its standby",
-                format!("wsw volume promote {name}"),
-            )
-        }
+        best if best.is_none_or(|(_, kinship)| kinship < Kinship::Same) && standby.is_some() => (
+            match standby.is_some_and(|node| view.is_down(&node)) {
+                true => "start its standby and use that copy",
+                false => "use the copy of its standby",
+            },
+            format!("wsw volume promote {name}"),
+        ),
         Some((node, kinship)) if kinship >= Kinship::Same || (is_lost && !has_backups) => (
             "use the copy that wsw volume ls --cluster lists",
             format!("wsw volume claim {name} {node}"),
@@ -45,6 +47,10 @@ pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
         _ if has_backups => (
             "go back to the last backup",
             format!("wsw volume restore --node NODE {name}"),
+        ),
+        _ if is_old_home_down => (
+            "start the node that it had before its failover, and look for the old copy",
+            "wsw volume ls --cluster".into(),
         ),
         _ => (
             "begin with an empty volume, as it has no backup",
