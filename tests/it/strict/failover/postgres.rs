@@ -191,7 +191,15 @@ mod long {
         let alone = (kind == "btrfs").then(|| beside_snapshots(&disks[0].volumes(), || rates(3)));
         let update = "service update -d --label-add wsw.volume.standby.pause=1m --label-add wsw.volume.standby=10s db";
         manager.line(update).ok();
-        wait_snapshot(manager, "data");
+        // On ext4 the second snapshot of this much data comes only after many minutes.
+        match kind {
+            "ext4" => drop(until_value(
+                "the first copy",
+                || manager.claim("data"),
+                |it| it["Standby"]["Age"].is_u64(),
+            )),
+            _ => wait_snapshot(manager, "data"),
+        }
         let measured = |_| (rate(), println!("{}", manager.claim("data")["Standby"])).0;
         let with = Vec::from_iter((0..sized(1, 3)).map(measured));
         manager
