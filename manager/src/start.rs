@@ -213,7 +213,9 @@ impl Manager {
         trusted: Vec<NodeId>,
     ) -> io::Result<(Self, StartOutcome)> {
         let view = Arc::new(View::default());
-        let links = Links::new(view.clone());
+        let raft = raft_threads()?;
+        let on_raft = raft.handle().clone();
+        let links = Links::new(view.clone(), Some(on_raft.clone()));
         let parts = Parts {
             node: identity.node,
             cluster: identity.cluster,
@@ -234,8 +236,6 @@ impl Manager {
             feature_level: announced(&config.description),
         };
         let (ready, started) = oneshot::channel();
-        let raft = raft_threads()?;
-        let on_raft = raft.handle().clone();
         let manager = parts.assemble(|supervisor| {
             supervisor
                 .spawn(raft, start, ready)

@@ -5,7 +5,9 @@
 //!                 └──no─> wanted ─> dial (with timeout) ─> hello ─> connected
 //! ```
 //! Owns: one connection for each manager and lane.
-//! Invariants: a silent connection is replaced, never waited for. Every wait has a timeout.
+//! Invariants: a silent connection is replaced, never waited for. Every wait has a timeout. The
+//! connections have sockets of their own and run on Raft's threads, so a leader's messages and their
+//! answers never queue behind the packets of its workers.
 //! Never: interprets a request.
 
 mod dialer;
@@ -25,6 +27,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -42,6 +45,8 @@ pub struct Links(Arc<Inner>);
 
 struct Inner {
     dialer: Dialer,
+    /// None where Raft runs on the caller's runtime.
+    threads: Option<Handle>,
     links: Mutex<BTreeMap<(RaftId, Lane), Arc<Link>>>,
 }
 
@@ -70,12 +75,13 @@ struct State {
 
 impl Links {
     /// Starts without endpoints; requests wait until [`Transport::open`] provides them.
-    pub fn new(view: Arc<View>) -> Self {
+    pub fn new(view: Arc<View>, threads: Option<Handle>) -> Self {
         Self(Arc::new(Inner {
             dialer: Dialer {
                 view,
                 ports: watch::Sender::new(None),
             },
+            threads,
             links: Mutex::default(),
         }))
     }
@@ -98,6 +104,7 @@ impl Links {
         links
             .entry((to, lane))
             .or_insert_with(|| {
+                let _threads = self.0.threads.as_ref().map(Handle::enter);
                 Arc::new(Link::keep(
                     Arc::downgrade(&self.0),
                     to,
@@ -112,7 +119,14 @@ impl Links {
 #[async_trait]
 impl Transport for Links {
     fn open(&self, ports: Ports) {
-        self.0.dialer.ports.send_replace(Some(ports));
+        let _threads = self.0.threads.as_ref().map(Handle::enter);
+        let [control, bulk] = [ports.control, ports.bulk].map(|shared| {
+            shared.sibling().unwrap_or_else(|error| {
+                tracing::warn!(%error, "Raft shares a socket with other traffic");
+                shared
+            })
+        });
+        (self.0.dialer.ports).send_replace(Some(Ports { control, bulk }));
     }
 
     async fn request(

@@ -56,7 +56,10 @@ impl Network {
 
     /// Reaches no other manager, for tests.
     pub fn alone(directory: Directory) -> Self {
-        Self::new(Arc::new(Links::new(Arc::new(View::default()))), directory)
+        Self::new(
+            Arc::new(Links::new(Arc::new(View::default()), None)),
+            directory,
+        )
     }
 }
 

@@ -77,7 +77,7 @@ fn start_slowly(root: &Path) -> Manager<TokioRuntime> {
         cluster: identity.cluster,
         addr: OwnAddr::new(config(root).advertise_addr),
         raft_config,
-        links: Arc::new(Links::new(view.clone())),
+        links: Arc::new(Links::new(view.clone(), None)),
         view,
         environment: Arc::new(SystemEnvironment),
         trusted: Vec::new(),

@@ -111,6 +111,15 @@ impl Endpoint {
         })
     }
 
+    /// Creates another [`Self::dialler`] that follows this endpoint's renewals. The caller's runtime reads
+    /// its socket.
+    pub fn sibling(&self) -> Result<Self, Error> {
+        Ok(Self {
+            credentials: self.credentials.clone(),
+            ..Self::dialler(self.port.addr(), self.credentials())?
+        })
+    }
+
     /// Creates an endpoint for outgoing connections that ignores the validity period of
     /// certificates. Only for checking whether this node's clock is wrong.
     pub fn timeless(from: SocketAddr, credentials: Credentials) -> Result<Self, Error> {
