@@ -6,9 +6,11 @@
 //! Invariants: a session is fenced by (boot nonce, number), the newer wins; a worker keeps a status
 //! until it is committed; the complete set comes first, then differences, in order.
 
+pub mod chunks;
 pub mod packed;
 pub mod tables;
 
+use self::chunks::ChunkDigest;
 use self::tables::{EncodedRows, EndpointChange};
 use crate::automation::Load;
 use crate::gateway::requests::Requests;
@@ -63,6 +65,9 @@ pub enum WorkerFrame {
         node: NodeId,
         boot: SessionId,
         description: Arc<NodeDescription>,
+        /// The [`chunks`] of the tables that the worker has.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        held: Vec<ChunkDigest>,
     },
     /// Sent when there is nothing else to send; any frame counts as a heartbeat.
     Heartbeat,
@@ -218,6 +223,9 @@ pub struct Assignments {
     /// [`Feature::SharedTables`](crate::feature::Feature::SharedTables) on.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<EncodedRows>,
+    /// Further `tables`, which the worker has named in its hello. Only in the first set of a session.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub held: Vec<ChunkDigest>,
     /// Changes of endpoints that the worker has. Sent within `tables` only.
     #[serde(skip)]
     pub endpoint_changes: Vec<EndpointChange>,

@@ -99,6 +99,7 @@ impl Worker {
             node: manager.node_id(),
             boot: SessionId::from_bytes([1; 16]),
             description,
+            held: Vec::new(),
         })
         .await
         .expect("sent");

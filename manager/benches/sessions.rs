@@ -216,6 +216,7 @@ async fn session(
         node: joined.node,
         boot: SessionId::from_bytes([1; 16]),
         description: Arc::new(NodeDescription::default()),
+        held: Vec::new(),
     };
     send.send(&hello).await.expect("sent");
     let welcome = receive.next().await.expect("an answer");

@@ -314,7 +314,8 @@ impl AgentLoop {
 
     fn connect(&mut self, tx: mpsc::Sender<WorkerFrame>, rx: mpsc::Receiver<ManagerFrame>) {
         self.disconnect("replaced by a new session");
-        let session = Session::new(self.agent.node, self.agent.boot, self.batch);
+        let mut session = Session::new(self.agent.node, self.agent.boot, self.batch);
+        session.held = self.agent.tasks.held_chunks();
         self.link = Some(Link {
             session,
             tx,

@@ -18,6 +18,7 @@ use std::time::Duration;
 use wsw_api::automation::Load;
 use wsw_api::feature::Feature;
 use wsw_api::object::NodeDescription;
+use wsw_api::session::chunks::HeldChunks;
 use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::volume::{StrayCopy, Survey, VolumeReport};
 use wsw_api::{NodeId, ServiceId, SessionId, TaskId, Time};
@@ -71,6 +72,8 @@ pub struct Session {
     /// Maximum number of statuses in the next batch.
     batch: usize,
     assembling: Option<Assignments>,
+    /// The tables as the hello has named them, until the first set is complete.
+    pub held: HeldChunks,
     /// Number of the last frame of assignments.
     last_assignments: u64,
 }
@@ -94,6 +97,7 @@ impl Session {
             next_seq: 1,
             in_flight: None,
             assembling: None,
+            held: HeldChunks::default(),
             last_assignments: 0,
         }
     }
@@ -169,6 +173,7 @@ impl Session {
                 node: self.node,
                 boot: self.boot,
                 description: Arc::clone(description),
+                held: self.held.digests(),
             });
         }
         self.period?;
@@ -279,7 +284,7 @@ impl Session {
         if part.number.is_some_and(|number| number != expected) {
             return SessionEvent::Closed(format!("frame {expected} of the assignments is missing"));
         }
-        if let Err(error) = part.unpack() {
+        if let Err(error) = self.held.fill(&mut part).and_then(|()| part.unpack()) {
             return SessionEvent::Closed(error.message);
         }
         let more = part.more;
@@ -314,6 +319,7 @@ impl Session {
             self.assembling = Some(whole);
             return SessionEvent::Nothing;
         }
+        self.held = HeldChunks::default();
         whole.networks.complete = whole.complete;
         SessionEvent::Set(Box::new(whole))
     }

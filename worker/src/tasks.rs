@@ -28,6 +28,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use wsw_api::session::chunks::HeldChunks;
+use wsw_api::session::tables::TableRows;
 use wsw_api::session::{AssignedTask, Assignments};
 use wsw_api::{DesiredState, NodeId, TaskId, TaskState, TaskStatus};
 use wsw_ingress::Networks;
@@ -247,6 +249,25 @@ impl Tasks {
         }
         self.start_write();
         endpoints
+    }
+
+    /// Returns the shared tables as this node has them.
+    pub fn held_chunks(&self) -> HeldChunks {
+        let mut tables = vec![TableRows {
+            endpoints: self.set.endpoints.values().cloned().collect(),
+            peers: self.set.peers.values().cloned().collect(),
+            gateway: self.context.gateway.rows(),
+            ..TableRows::default()
+        }];
+        let overlay = self.context.networks.table();
+        for network in overlay.networks() {
+            let mut rows = TableRows::default();
+            rows.networks.services = overlay.services_of(&network.id).cloned().collect();
+            rows.networks.tasks = overlay.tasks_of(&network.id).cloned().collect();
+            tables.push(rows);
+        }
+        drop(overlay);
+        HeldChunks::of(tables)
     }
 
     /// True if this node knows of a later stage of a task than the leader does.

@@ -8,6 +8,7 @@
 //! Invariant: a service is in one list only: its whole row, a change of the row, or its removal.
 //! Never: decides which changes a worker lacks (`planner::dispatcher`).
 
+use super::chunks::ChunkDigest;
 use super::packed::PackedRows;
 use super::{Assignments, PeerNode, ServiceEndpoint};
 use crate::error::{Error, Result};
@@ -15,7 +16,7 @@ use crate::id::{NodeId, ServiceId};
 use crate::overlay::{ServingChange, TableChange};
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// Changes of the tables.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,19 +66,41 @@ impl EndpointChange {
 }
 
 /// Encoded [`TableRows`], whose bytes all copies share.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EncodedRows(Arc<ByteBuf>);
+#[derive(Debug, Clone, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct EncodedRows {
+    bytes: Arc<ByteBuf>,
+    #[serde(skip)]
+    digest: OnceLock<ChunkDigest>,
+}
+
+impl PartialEq for EncodedRows {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
 
 impl EncodedRows {
     /// Encodes the rows. None if they have no encoded form.
     pub fn new(rows: &TableRows) -> Option<Self> {
-        let bytes = rmp_serde::to_vec_named(rows).ok()?;
-        Some(Self(Arc::new(ByteBuf::from(bytes))))
+        rmp_serde::to_vec_named(rows).ok().map(Self::of)
+    }
+
+    fn of(bytes: Vec<u8>) -> Self {
+        Self {
+            bytes: Arc::new(bytes.into()),
+            digest: OnceLock::new(),
+        }
+    }
+
+    /// Computed at the first call.
+    pub fn digest(&self) -> ChunkDigest {
+        *self.digest.get_or_init(|| ChunkDigest::of(&self.bytes))
     }
 
     /// The encoded form.
     pub fn as_bytes(&self) -> &[u8] {
-        &self.0
+        &self.bytes
     }
 }
 
@@ -172,7 +195,7 @@ mod tests {
     #[test]
     fn unreadable_rows_are_an_error() {
         let mut frame = Assignments {
-            tables: vec![EncodedRows(Arc::new(ByteBuf::from(vec![0xc1_u8])))],
+            tables: vec![EncodedRows::of(vec![0xc1])],
             ..Assignments::default()
         };
         let error = frame.unpack().unwrap_err();

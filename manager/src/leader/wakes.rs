@@ -101,6 +101,7 @@ impl Desk {
                 node: id,
                 boot: SessionId::default(),
                 description,
+                held: Vec::new(),
             },
         ));
         taken

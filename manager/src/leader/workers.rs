@@ -161,6 +161,7 @@ impl Workers {
                     node,
                     boot,
                     description,
+                    held,
                 },
             ) => {
                 let addr = connection.seen_at(&self.addr);
@@ -170,6 +171,7 @@ impl Workers {
                         if let Some(replaced) = welcome.replaced {
                             self.end(node, replaced, REPLACED);
                         }
+                        self.sessions.holds(&node, held);
                         self.by_node.insert(node, id);
                         if let Some(connection) = self.connections.get_mut(&id) {
                             connection.session = Some((node, welcome.session));

@@ -99,6 +99,7 @@ async fn hello(connection: &Connection, node: NodeId) -> Result<Option<ManagerFr
         node,
         boot: SessionId::from_bytes([1; 16]),
         description: Arc::new(description()),
+        held: Vec::new(),
     })
     .await?;
     FrameReceiver::<ManagerFrame>::new(receive, MAX_MANAGER_FRAME)

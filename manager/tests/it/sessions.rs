@@ -27,6 +27,7 @@ impl Worker {
             node,
             boot: SessionId::from_bytes([boot; 16]),
             description: Arc::new(description()),
+            held: Vec::new(),
         })
         .await
         .unwrap();

@@ -137,6 +137,7 @@ impl Agent {
             node: self.node,
             boot: self.boot,
             description: Arc::new(described.clone()),
+            held: Vec::new(),
         };
         if send.send(hello).await.is_err() {
             return;

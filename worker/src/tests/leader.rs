@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use wsw_api::feature::LATEST_LEVEL;
 use wsw_api::object::NodeDescription;
+use wsw_api::session::chunks::ChunkDigest;
 use wsw_api::session::{Assignments, MAX_FRAMES, ManagerFrame, WorkerFrame};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::{ServiceId, SessionId, TaskId, TaskState, TaskStatus};
@@ -86,6 +87,7 @@ pub(crate) struct Leader {
     pub(crate) history: Vec<(TaskId, TaskStatus)>,
     pub(crate) description: Arc<NodeDescription>,
     pub(crate) boot: SessionId,
+    pub(crate) held: Vec<ChunkDigest>,
 }
 
 impl Leader {
@@ -95,7 +97,10 @@ impl Leader {
         let (tx, from_leader) = mpsc::channel(MAX_FRAMES);
         worker.connect(to_leader, from_leader);
         let Some(WorkerFrame::Hello {
-            boot, description, ..
+            boot,
+            description,
+            held,
+            ..
         }) = rx.recv().await
         else {
             panic!("no hello")
@@ -114,6 +119,7 @@ impl Leader {
             history: Vec::new(),
             description,
             boot,
+            held,
         }
     }
 

@@ -131,6 +131,17 @@ async fn executor_gets_each_change_in_order() {
         })
         .await;
     assert_eq!(script.overlay.wait_for(3).await[2].tasks, [stopping]);
+
+    // The next leader has the same rows, and sends only their digests.
+    let tasks = Vec::from_iter(worker.networks().table().tasks().cloned());
+    let next = Leader::welcome(&worker).await;
+    let mut set = with_network();
+    set.networks.tasks.clear();
+    set.held.clone_from(&next.held);
+    next.assign(set).await;
+    let changes = script.overlay.wait_for(4).await;
+    assert!(changes[3].complete);
+    assert_eq!(changes[3].tasks, tasks);
 }
 
 #[tokio::test]

@@ -20,6 +20,7 @@ use wsw_api::id::{NetworkId, NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::network::NetworkAddress;
 use wsw_api::offline::Offline;
 use wsw_api::payload::PayloadKind;
+use wsw_api::session::chunks::{ChunkDigest, MAX_HELD_CHUNKS};
 use wsw_api::session::{AssignedTask, Assignments, MAX_TASKS};
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{MILLISECOND, Nanos, Time};
@@ -46,6 +47,13 @@ impl super::Sessions {
     pub fn needs_complete_set(&self, node: &NodeId) -> bool {
         self.live.get(node).is_some_and(|live| live.sent.fresh)
     }
+
+    /// Notes the chunks in the hello of a new session, which its complete set need not contain.
+    pub fn holds(&mut self, node: &NodeId, chunks: Vec<ChunkDigest>) {
+        if let Some(live) = self.live.get_mut(node) {
+            live.sent.held = chunks.into_iter().take(MAX_HELD_CHUNKS).collect();
+        }
+    }
 }
 
 /// State of the assignments in one session.
@@ -55,6 +63,8 @@ pub(super) struct AssignmentSet {
     /// Feature level of the worker.
     level: u32,
     fresh: bool,
+    /// Chunks that the worker has, until its first set.
+    held: BTreeSet<ChunkDigest>,
     tasks: BTreeMap<TaskId, SentTask>,
     dependencies: Dependencies,
     networks: AttachedNetworks,
@@ -93,6 +103,7 @@ impl AssignmentSet {
             boot,
             level,
             fresh: true,
+            held: BTreeSet::new(),
             tasks: BTreeMap::new(),
             dependencies: Dependencies::default(),
             networks: AttachedNetworks::default(),
@@ -198,6 +209,7 @@ impl AssignmentSet {
         }
         let complete = std::mem::take(&mut self.fresh);
         let mut frames = Frames::new(complete, Form::of(self.level));
+        frames.leave_out(std::mem::take(&mut self.held));
         if complete {
             self.gateway_seen = self.wants_gateway(view, &node).then_some(0);
             let claims = view.volume_claims_on(&node);
@@ -268,7 +280,7 @@ impl AssignmentSet {
         tables.send_endpoints(self.endpoints_seen, frames);
         self.endpoints_seen = tables.endpoints.last();
         if let Some(seen) = &mut self.gateway_seen {
-            let changes = tables.gateway.since(*seen, self.level);
+            let changes = tables.gateway.since(*seen, self.level, frames.form);
             changes.iter().for_each(|rows| frames.share(rows));
             *seen = tables.gateway.rows.last();
         }

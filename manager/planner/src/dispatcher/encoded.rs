@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::feature::Feature;
+use wsw_api::session::chunks;
 use wsw_api::session::tables::{EncodedRows, TableRows};
 
 /// Maximum differences that are kept. Sessions receive them at the same moments, so nearly all lack
@@ -20,6 +21,8 @@ pub(super) enum Form {
     Lists,
     Shared,
     Packed,
+    /// Whole tables in packed chunks, for a worker that has named some.
+    Chunks,
 }
 
 impl Form {
@@ -56,8 +59,12 @@ impl EncodedDifferences {
         {
             return Some(Arc::clone(known));
         }
-        let encoded = rows().into_iter().map(|rows| match form {
-            Form::Packed => EncodedRows::new(&rows.pack()),
+        let parts = match (form, from) {
+            (Form::Chunks, 0) => chunks::cut(rows()),
+            _ => rows(),
+        };
+        let encoded = parts.into_iter().map(|rows| match form {
+            Form::Packed | Form::Chunks => EncodedRows::new(&rows.pack()),
             Form::Lists | Form::Shared => EncodedRows::new(&rows),
         });
         let encoded: Arc<[EncodedRows]> = encoded.collect::<Option<_>>()?;

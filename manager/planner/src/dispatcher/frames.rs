@@ -3,7 +3,9 @@
 //! Owns: the split of a set into frames. A new frame begins before a limit would be exceeded.
 
 use super::encoded::Form;
+use std::collections::BTreeSet;
 use wsw_api::session::Assignments;
+use wsw_api::session::chunks::ChunkDigest;
 use wsw_api::session::tables::EncodedRows;
 
 /// Maximum size of the templates, payloads, credentials and names in one frame, which is then about
@@ -19,6 +21,7 @@ pub(super) struct Frames {
     done: Vec<Assignments>,
     pub(super) open: Assignments,
     pub(super) form: Form,
+    held: BTreeSet<ChunkDigest>,
     dependency_bytes: usize,
     shared_bytes: usize,
 }
@@ -30,6 +33,13 @@ impl Frames {
             complete,
             form,
             ..Self::default()
+        }
+    }
+
+    /// Sends only the digests of these chunks.
+    pub(super) fn leave_out(&mut self, held: BTreeSet<ChunkDigest>) {
+        if self.complete && self.form == Form::Packed && !held.is_empty() {
+            (self.form, self.held) = (Form::Chunks, held);
         }
     }
 
@@ -52,6 +62,9 @@ impl Frames {
 
     /// Adds rows that other workers get, too.
     pub(super) fn share(&mut self, rows: &EncodedRows) {
+        if self.form == Form::Chunks && self.held.contains(&rows.digest()) {
+            return self.open.held.push(rows.digest());
+        }
         let bytes = rows.as_bytes().len();
         if self.shared_bytes > 0 && self.shared_bytes.saturating_add(bytes) > MAX_SHARED_BYTES {
             self.close();

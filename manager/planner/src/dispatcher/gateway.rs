@@ -240,7 +240,7 @@ impl GatewayTable {
     }
 
     /// Changes after `seen`, one value for each frame. They are encoded once for all sessions.
-    pub(super) fn since(&mut self, seen: u64, level: u32) -> Arc<[EncodedRows]> {
+    pub(super) fn since(&mut self, seen: u64, level: u32, form: Form) -> Arc<[EncodedRows]> {
         let is_current = level >= Feature::FrontDoor.level();
         let rows = || {
             frames(
@@ -253,7 +253,7 @@ impl GatewayTable {
             )
         };
         let span = (seen, self.rows.last());
-        let encoded = self.encoded[usize::from(is_current)].get(span, Form::Shared, rows);
+        let encoded = self.encoded[usize::from(is_current)].get(span, form, rows);
         encoded.unwrap_or_default()
     }
 }

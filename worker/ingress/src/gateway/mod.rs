@@ -134,6 +134,14 @@ impl Gateway {
         self.shared.changed.notify_one();
     }
 
+    /// Returns the whole table.
+    pub fn rows(&self) -> Changes {
+        let own = self.shared.rows.lock();
+        let all = own.table.iter().flatten();
+        all.map(|(key, row)| (key.clone(), Some(row.clone())))
+            .collect()
+    }
+
     /// Returns what has to be stored for these services with kept tasks.
     pub fn kept(&self, services: &BTreeMap<ServiceId, Offline>) -> KeptRows {
         let own = self.shared.rows.lock();

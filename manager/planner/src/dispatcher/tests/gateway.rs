@@ -4,6 +4,8 @@ use super::*;
 use wsw_api::gateway::certificate::{Certificate, Challenge, Order};
 use wsw_api::gateway::table::{Changes, Key};
 use wsw_api::labels::GATEWAY;
+use wsw_api::session::chunks::HeldChunks;
+use wsw_api::session::tables::TableRows;
 use wsw_api::time::SECOND;
 
 /// Two nodes with sessions, of which the second has no gateway, and a service with a route.
@@ -93,4 +95,41 @@ fn a_challenge_is_confirmed_when_all_gateways_have_it() {
         desk.sessions.tables.gateway.confirm(&node_id(1), confirmed);
         assert_eq!(desk.sessions.has_confirmed_challenges(), is_enough);
     }
+}
+
+#[test]
+fn a_new_leader_sends_only_the_chunks_that_a_worker_lacks() {
+    let (mut desk, ..) = routed();
+    for number in 0..400 {
+        let mut own = spec(&format!("s{number}"), 0);
+        let route = ("wsw.http.route".into(), format!("s{number}.org"));
+        own.annotations.labels.extend([route]);
+        desk.world.create(own);
+    }
+    // Returns the rows that the worker reads, and the bytes that were sent for them.
+    let session = |desk: &mut Desk, held: &HeldChunks| {
+        desk.sessions.lead(&desk.world.store, desk.world.now);
+        desk.hello(1);
+        desk.sessions.holds(&node_id(1), held.digests());
+        let (mut rows, mut bytes) = (BTreeMap::new(), 0);
+        for mut frame in desk.sent(1) {
+            bytes += crate::encoding::size(&frame.tables);
+            held.fill(&mut frame).unwrap();
+            frame.unpack().unwrap();
+            rows.extend(frame.gateway);
+        }
+        (rows, bytes)
+    };
+    let (before, _) = session(&mut desk, &HeldChunks::default());
+    let held = HeldChunks::of([TableRows {
+        gateway: before.clone().into_iter().collect(),
+        ..TableRows::default()
+    }]);
+    let changed = desk.world.store.services().nth(200).unwrap().id;
+    (desk.world).update(changed, |spec| spec.annotations.labels.clear());
+
+    let (expected, whole) = session(&mut desk, &HeldChunks::default());
+    let (rows, sent) = session(&mut desk, &held);
+    assert!(rows == expected && rows != before);
+    assert!(sent < whole / 2, "{sent} of {whole} bytes");
 }
