@@ -91,19 +91,24 @@ compare_guest() { # WASI_VERSION GUEST PORT [FLAG OF WASMTIME…]
   compare "requests to a WASI $1 component, 16 connections" requests/s request_rate "$3"
 }
 
-measure_wasm() {
-  local version wasmtime
-  "$root/scripts/guests"
-  if has_peers; then
-    # Neither Debian nor conda-forge has wasmtime. This is the version that wsw contains.
-    version=$(sed -n 's/^wasmtime = { version = "=\([0-9.]*\)".*/\1/p' "$root/Cargo.toml")
-    wasmtime=${WASMTIME:-$cache/wasmtime-$version/bin/wasmtime}
-    if [ -z "${WASMTIME:-}" ] && ! [ -x "$wasmtime" ]; then
-      say "building wasmtime $version, once"
-      without_checksums env -u CARGO_TARGET_DIR cargo install -q --locked wasmtime-cli --version "$version" --root "$cache/wasmtime-$version"
-    fi
-    note_version wasmtime "$wasmtime" --version
+# Sets `wasmtime` to the path of that peer.
+find_wasmtime() {
+  local version
+  has_peers || return 0
+  # Neither Debian nor conda-forge has wasmtime. This is the version that wsw contains.
+  version=$(sed -n 's/^wasmtime = { version = "=\([0-9.]*\)".*/\1/p' "$root/Cargo.toml")
+  wasmtime=${WASMTIME:-$cache/wasmtime-$version/bin/wasmtime}
+  if [ -z "${WASMTIME:-}" ] && ! [ -x "$wasmtime" ]; then
+    say "building wasmtime $version, once"
+    without_checksums env -u CARGO_TARGET_DIR cargo install -q --locked wasmtime-cli --version "$version" --root "$cache/wasmtime-$version"
   fi
+  note_version wasmtime "$wasmtime" --version
+}
+
+measure_wasm() {
+  local wasmtime
+  "$root/scripts/guests"
+  find_wasmtime
   start_swarms 1 wasmtime
   compare_guest 0.2 hello_http 8020
   compare_guest 0.3 hello_async 8030 -Sp3 -Wcomponent-model-async
