@@ -2,7 +2,6 @@
 # after the other. The peer `tenth` is the same build with a tenth of them, so 10 is the ratio of linear growth.
 # shellcheck shell=bash disable=SC2154,SC2034
 
-objects=${OBJECTS:-1000}
 # By kind: the labels of a service, its mounts, and its other fields. @ stands for the object's number.
 declare -A service_of=(
   [services]='||'
@@ -11,6 +10,8 @@ declare -A service_of=(
   [ports]='||,"EndpointSpec":{"Ports":[{"TargetPort":80}]}'
   [volumes]='|{"Type":"volume","Source":"v@","Target":"/data"}|'
   [backups]='"wsw.volume.backup":"0 0 1 1 *","wsw.volume.backup.to":"/unused","wsw.volume.backup.secret":"key"|{"Type":"volume","Source":"v@","Target":"/data"}|'
+  [standbys]='"wsw.volume.standby":"1h"|{"Type":"volume","Source":"v@","Target":"/data"}|'
+  [autoscalers]='"wsw.scale.target":"inflight=20","wsw.scale.max":"2"||'
   [schedules]='"wsw.cron":"0 0 1 1 *"||,"Mode":{"ReplicatedJob":{}}'
 )
 
@@ -18,7 +19,8 @@ declare -A service_of=(
 requests() { # KIND COUNT IMAGE
   local path=$1 body labels mounts rest number
   case $1 in
-    secrets) body='{"Name":"s@","Data":"eA=="}' ;;
+    users) path=wsw/users body='{"Name":"s@","Role":"view","Issuer":"https://localhost","Claims":{"sub":"s@"}}' ;;
+    secrets | configs) body='{"Name":"s@","Data":"eA=="}' ;;
     networks) body='{"Name":"s@","Driver":"overlay"}' ;;
     *)
       IFS='|' read -r labels mounts rest <<<"${service_of[$1]}"
@@ -27,35 +29,43 @@ requests() { # KIND COUNT IMAGE
   esac
   for number in $(seq "$2"); do
     [ "$number" = 1 ] || echo next
-    rest=${body//@/$number}
-    printf 'url = http://wsw/%s/create\nunix-socket = %s\njson = %s\nfail-with-body\n' "$path" "$base/1/s" "${rest/IMAGE/$3}"
+    rest=${body//@/$number} rest=${rest//\"/\\\"}
+    printf 'url = http://wsw/%s/create\nunix-socket = %s\njson = "%s"\nfail-with-body\n' "$path" "$base/1/s" "${rest/IMAGE/$3}"
   done
 }
 
-runs_tasks() { [ "$(at 1 info --format '{{.ContainersRunning}}')" = "$1" ]; } # COUNT
+runs_tasks() { # COUNT
+  local node sum=0
+  for node in "${nodes[@]}"; do sum=$((sum + $(at "$node" info --format '{{.ContainersRunning}}'))); done
+  [ "$sum" = "$1" ]
+}
 
 # Prints the milliseconds of CPU time of a new swarm's daemon and gateway, until all tasks of the objects run.
 growth_cost() ( # SIDE KIND
   local count=$objects before
   [ "$1" != tenth ] || count=$((objects / 10))
-  trap 'set +e; stop_nodes; rm -rf --one-file-system "$base/1" "$execs/1"' EXIT
+  trap 'set +e; stop_nodes; rm -rf --one-file-system "$base"/[12] "$execs"/[12]' EXIT
   builds=("${1/tenth/wsw}")
-  start_swarms 1
+  if [ "$2" = standbys ]; then start_swarms 2; else start_swarms 1; fi
+  [ "$2" != users ] || at 1 swarm update --api-port 2376 --api-host 10.78.0.1 >/dev/null
   printf %s RESTIC_PASSWORD=word | at 1 secret create key - >/dev/null
   at 1 service create -q --name first "$root/guest-examples/target/wasm32-wasip2/release/hello_http.wasm" >/dev/null
   requests "$2" "$count" "$(at 1 service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' first)" >"$base/requests"
   before=$(cpu_time "${daemon_of[1]}")
   curl -sS --fail-early --noproxy '*' -K "$base/requests" >"$base/answers" || die "$2: $(tail -n 1 "$base/answers")"
-  [[ $2 =~ secrets|networks|schedules ]] || await runs_tasks $((count + 1))
+  [[ $2 =~ secrets|configs|users|networks|schedules ]] || await runs_tasks $((count + 1))
   mapfile -t pids < <(processes "${builds[0]}")
   divide $(($(cpu_time "${pids[@]}") - before)) 1000
 )
 
 measure_growth() {
-  local kind
+  local kind objects
   "$root/scripts/guests"
   beside tenth
-  for kind in ${KINDS:-services routes certificates ports volumes backups schedules secrets networks}; do
+  for kind in ${KINDS:-services routes certificates ports volumes backups standbys schedules autoscalers secrets configs networks users}; do
+    objects=${OBJECTS:-1000}
+    # The limit of a swarm.
+    [ "$kind" != standbys ] || objects=$((objects < 500 ? objects : 500))
     compare "CPU time to create $objects $kind" ms growth_cost "$kind"
   done
 }
