@@ -7,7 +7,7 @@
 
 use crate::Store;
 use crate::volumes::Mounted;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::object::Service;
 use wsw_api::spec::TaskSpec;
@@ -33,6 +33,17 @@ pub(crate) fn root<'a>(view: &'a Store, mut service: &'a Service) -> &'a Service
         service = next;
     }
     service
+}
+
+/// Returns a service, and all that it is joined with, directly or through others.
+pub(crate) fn family<'a>(view: &'a Store, service: &'a Service) -> Vec<&'a Service> {
+    let (mut open, mut all) = (vec![service, root(view, service)], BTreeMap::new());
+    while let Some(next) = open.pop() {
+        if all.insert(next.id, next).is_none() {
+            open.extend(view.followers(next.name()));
+        }
+    }
+    all.into_values().collect()
 }
 
 /// Returns the nodes with a task of the partner that a follower's slot can join.

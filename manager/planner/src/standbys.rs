@@ -4,8 +4,7 @@
 //! Never: changes a claim (`plan/standbys.rs`, `plan/promotions.rs`).
 
 use crate::Store;
-use crate::volumes::{Mounted, node_name};
-use std::collections::BTreeMap;
+use crate::volumes::node_name;
 use wsw_api::NodeId;
 use wsw_api::confine::capability;
 use wsw_api::labels::{self, NETWORK_MODE, OFFLINE, PRIVILEGED, SQLITE, STANDBY};
@@ -14,7 +13,7 @@ use wsw_api::offline::Offline;
 use wsw_api::spec::{Mount, MountKind, ServiceSpec};
 use wsw_api::time::Nanos;
 use wsw_api::volume::lease::Phase;
-use wsw_api::volume::settings::{self, StandbySettings};
+use wsw_api::volume::settings;
 use wsw_api::volume::{ClaimState, StandbyProgress, VolumeClaim};
 
 /// True if the service or one of its mounts has the label.
@@ -22,22 +21,6 @@ pub(crate) fn has_label(service: &Service) -> bool {
     let mounts = service.spec.task.container.mounts.iter();
     let mut places = (mounts.filter_map(Mount::labels)).chain([&service.spec.annotations.labels]);
     places.any(|labels| labels.contains_key(STANDBY))
-}
-
-/// Settings of the claimed volumes that are to have a standby.
-pub(crate) fn wanted(view: &Store) -> BTreeMap<&str, StandbySettings<'_>> {
-    let mut all: BTreeMap<&str, StandbySettings<'_>> = BTreeMap::new();
-    let services = (view.services()).filter(|it| !it.pending_delete && has_label(it));
-    for mounted in services.filter_map(|service| Mounted::of_service(view, service)) {
-        let slots = mounted.slots().into_iter();
-        for (claim, places) in slots.flat_map(|slot| mounted.labelled(slot)) {
-            if let Some(own) = StandbySettings::read(&places) {
-                let known = all.entry(&claim.name).or_insert(own);
-                *known = known.and(own);
-            }
-        }
-    }
-    all
 }
 
 /// Refuses a service whose tasks could be heard, or could keep data, in spite of the fence.

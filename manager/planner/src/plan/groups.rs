@@ -6,18 +6,26 @@ use super::filter::Pipeline;
 use super::nodes::{Row, takes_tasks};
 use crate::volumes::{Mounted, node_name};
 use crate::{Store, joins};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::object::{Node, Service, Template};
 use wsw_api::volume::VolumeClaim;
+use wsw_api::volume::settings::StandbySettings;
 
-/// The services and claims of each slot that has volumes.
+/// The slots that have volumes. A service's slots are read when a group first needs them.
 pub(super) struct Groups<'a> {
     view: &'a Store,
-    slots: Vec<(Vec<&'a Service>, Vec<&'a VolumeClaim>)>,
+    read: BTreeSet<ServiceId>,
+    slots: BTreeMap<SlotKey, (Vec<&'a Service>, Vec<&'a VolumeClaim>)>,
+    by_volume: BTreeMap<&'a str, BTreeSet<SlotKey>>,
+    /// What the labels of those services ask for, by volume.
+    wanted: BTreeMap<&'a str, StandbySettings<'a>>,
 }
+
+/// The slots of joined services count as one: that of their root.
+type SlotKey = (ServiceId, u32);
 
 /// Volumes of one node that share tasks, and the templates of these.
 pub(super) struct Group<'a> {
@@ -25,50 +33,75 @@ pub(super) struct Group<'a> {
     pub(super) home: NodeId,
     pub(super) claims: BTreeMap<&'a str, &'a VolumeClaim>,
     pub(super) templates: BTreeMap<ServiceId, &'a Template>,
+    /// For all volumes; the label of one suffices.
+    pub(super) settings: Option<StandbySettings<'a>>,
 }
 
 impl<'a> Groups<'a> {
     pub(super) fn new(view: &'a Store) -> Self {
-        // The slots of joined services count as one.
-        let mut slots: BTreeMap<_, (Vec<&Service>, Vec<&VolumeClaim>)> = BTreeMap::new();
-        for service in view.services() {
-            let Some(mounted) = Mounted::of_service(view, service) else {
-                continue;
-            };
-            let root = joins::root(view, service);
-            let is_single = joins::is_joined(view, root) && view.replicas(root) <= 1;
-            for slot in mounted.slots() {
-                let key = (root.id, if is_single { 1 } else { slot });
-                let (services, claims) = slots.entry(key).or_default();
-                services.extend([root, &**service]);
-                claims.extend(mounted.claims(slot).map(|claim| &**claim));
+        Self {
+            view,
+            read: BTreeSet::new(),
+            slots: BTreeMap::new(),
+            by_volume: BTreeMap::new(),
+            wanted: BTreeMap::new(),
+        }
+    }
+
+    fn read(&mut self, service: &'a Service) {
+        let view = self.view;
+        let is_new = self.read.insert(service.id) && !service.pending_delete;
+        let Some(mounted) = Mounted::of_service(view, service).filter(|_| is_new) else {
+            return;
+        };
+        let root = joins::root(view, service);
+        let is_single = joins::is_joined(view, root) && view.replicas(root) <= 1;
+        for slot in mounted.slots() {
+            let key = (root.id, if is_single { 1 } else { slot });
+            let (services, claims) = self.slots.entry(key).or_default();
+            services.extend([root, service]);
+            for (claim, places) in mounted.labelled(slot) {
+                claims.push(claim);
+                self.by_volume.entry(&claim.name).or_default().insert(key);
+                if let Some(own) = StandbySettings::read(&places) {
+                    let known = self.wanted.entry(&claim.name).or_insert(own);
+                    *known = known.and(own);
+                }
             }
         }
-        let slots = slots.into_values().collect();
-        Self { view, slots }
     }
 
     /// Returns the group of a volume.
-    pub(super) fn of(&self, first: &'a VolumeClaim) -> Group<'a> {
+    pub(super) fn of(&mut self, first: &'a VolumeClaim) -> Group<'a> {
         let view = self.view;
-        let mut group = Group {
+        let (mut claims, mut templates) = (BTreeMap::new(), BTreeMap::new());
+        let mut open = vec![first];
+        while let Some(claim) = open.pop() {
+            let name = claim.name.as_str();
+            if claim.node != first.node || claims.insert(name, claim).is_some() {
+                continue;
+            }
+            let users = view.volume_users(name);
+            let users = users.iter().filter_map(|id| view.service(id));
+            for service in users.flat_map(|it| joins::family(view, it)) {
+                self.read(service);
+            }
+            let keys = self.by_volume.get(name).into_iter().flatten();
+            for (services, others) in keys.filter_map(|key| self.slots.get(key)) {
+                let bound = services.iter().filter(|it| !it.spec.mode.is_global());
+                let own = bound.filter_map(|it| view.template(&it.id, it.template));
+                templates.extend(own.map(|it| (it.service, &**it)));
+                open.extend(others);
+            }
+        }
+        let wanted = claims.keys().filter_map(|name| self.wanted.get(name));
+        Group {
             view,
             home: first.node,
-            claims: [(first.name.as_str(), first)].into(),
-            templates: BTreeMap::new(),
-        };
-        let mut slots: Vec<_> = self.slots.iter().collect();
-        while let Some(at) = slots.iter().position(|(_, claims)| {
-            (claims.iter()).any(|claim| group.claims.contains_key(claim.name.as_str()))
-        }) {
-            let (services, claims) = slots.swap_remove(at);
-            let bound = services.iter().filter(|it| !it.spec.mode.is_global());
-            let templates = bound.filter_map(|it| view.template(&it.id, it.template));
-            (group.templates).extend(templates.map(|it| (it.service, &**it)));
-            let here = claims.iter().filter(|claim| claim.node == first.node);
-            (group.claims).extend(here.map(|claim| (claim.name.as_str(), *claim)));
+            settings: wanted.copied().reduce(StandbySettings::and),
+            claims,
+            templates,
         }
-        group
     }
 }
 

@@ -335,7 +335,7 @@ pub(super) fn drain_pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> 
         view, scope, now, ..
     } = input;
     let table = LazyCell::new(|| Table::new(view));
-    let groups = LazyCell::new(|| Groups::new(view));
+    let mut groups = Groups::new(view);
     let (mut pieces, mut seen) = (Vec::new(), BTreeSet::new());
     let mut incoming: BTreeMap<NodeId, u32> = BTreeMap::new();
     for moving in view

@@ -114,7 +114,7 @@ fn fails_over(view: &Store, claim: &VolumeClaim, standby: &Standby) -> bool {
     }
     // Services may have changed since the home is down.
     let (group, table) = (Groups::new(view).of(claim), Table::new(view));
-    let window = (group.settings(&standbys::wanted(view))).and_then(|settings| settings.window);
+    let window = group.settings.and_then(|settings| settings.window);
     let row = table.find(&standby.node).and_then(|at| table.rows.get(at));
     group.standby().is_some()
         && group.claims.values().all(|claim| is_protected(claim))

@@ -358,3 +358,33 @@ fn refusals_name_the_label() {
         );
     }
 }
+
+#[test]
+fn changes_of_a_group_do_not_wait_for_the_sweep() {
+    let edits: [fn(&mut World, ServiceId); 4] = [
+        |world, id| {
+            world.update(id, |spec| spec.task.container.mounts.truncate(1));
+        },
+        |world, id| {
+            world.update(id, |spec| *spec = with_volume("db", 1, "new"));
+        },
+        |world, id| {
+            world.update(id, |spec| spec.annotations.labels.clear());
+        },
+        |world, _| {
+            let mut unfenced = with_volume("other", 1, "data");
+            let labels = &mut unfenced.task.container.labels;
+            labels.insert(PRIVILEGED.into(), "true".into());
+            world.create(unfenced);
+        },
+    ];
+    for edit in edits {
+        let (mut world, id) = protected();
+        let before = state(&world, "log");
+        edit(&mut world, id);
+        world.settle();
+        assert_ne!(state(&world, "log").standby, before.standby);
+        world.agenda.mark_all();
+        assert!(world.plan().is_empty());
+    }
+}

@@ -11,7 +11,7 @@ use super::moves::{piece, put};
 use super::nodes::{Row, Table};
 use super::work::Work;
 use crate::volumes::node_name;
-use crate::{Mint, Store, standbys};
+use crate::{Mint, Store, joins, standbys};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::feature::Feature;
 use wsw_api::id::{JobId, NodeId, ServiceId};
@@ -44,6 +44,30 @@ pub(super) fn is_due(
         && (view.replicated_volumes().next().is_some() || scope.keys().any(has_label))
 }
 
+/// Volumes whose standbys may have to change. The room that other services leave on a standby's node is
+/// checked by the periodic sweep, and before a failover.
+fn concerned(input: Input<'_>) -> BTreeSet<&str> {
+    let Input {
+        view, dirty, scope, ..
+    } = input;
+    if !is_due(input) {
+        return BTreeSet::new();
+    }
+    let services = scope.keys().filter_map(|id| view.service(id));
+    let services = services.flat_map(|it| joins::family(view, it));
+    let mut names = BTreeSet::from_iter(services.flat_map(|it| view.claims_named_by(it.id)));
+    names.extend(dirty.claims.iter().map(String::as_str));
+    // A group may have fallen apart.
+    let claims = Vec::from_iter(names.iter().filter_map(|name| view.volume_claim(name)));
+    let standbys = claims.into_iter().flat_map(|it| &it.replication.standby);
+    names.extend(standbys.flat_map(|it| &it.volumes).map(String::as_str));
+    let has_lost_service = scope.keys().any(|id| view.service(id).is_none());
+    if dirty.all || dirty.volumes || !dirty.nodes.is_empty() || has_lost_service {
+        names.extend(view.replicated_volumes().map(|it| it.name.as_str()));
+    }
+    names
+}
+
 /// Tells the standby of a claim to delete its copy. One that is away could hear of that after the loss of the
 /// home, so it is not told, and sets its copy aside.
 pub(super) fn dismiss(view: &Store, claim: &mut VolumeClaim) {
@@ -55,10 +79,11 @@ pub(super) fn dismiss(view: &Store, claim: &mut VolumeClaim) {
 /// Gives each group of volumes the standby that its labels ask for.
 pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
     let Input { view, now, .. } = input;
-    if !is_due(input) {
+    let names = concerned(input);
+    if names.is_empty() {
         return Vec::new();
     }
-    let (wanted, groups) = (standbys::wanted(view), Groups::new(view));
+    let mut groups = Groups::new(view);
     let mut choice = Choice {
         table: Table::new(view),
         volumes: BTreeMap::new(),
@@ -68,8 +93,7 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
         *choice.volumes.entry(node).or_default() += 1;
     }
     let (mut pieces, mut seen) = (Vec::new(), BTreeSet::new());
-    let labelled = wanted.keys().filter_map(|name| view.volume_claim(name));
-    for claim in view.replicated_volumes().chain(labelled) {
+    for claim in names.into_iter().filter_map(|name| view.volume_claim(name)) {
         if seen.contains(claim.name.as_str()) {
             continue;
         }
@@ -78,7 +102,7 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
         if !group.is_at_rest() {
             continue;
         }
-        let (standby, obstacle) = match group.settings(&wanted) {
+        let (standby, obstacle) = match group.settings {
             Some(settings) => choice.decide(&group, settings, mint),
             None => (None, None),
         };
@@ -110,15 +134,6 @@ impl<'a> Group<'a> {
                     && !claim.replication.protection.is_promoting()
                     && !self.view.is_outdated(claim)
             })
-    }
-
-    /// Returns the settings for all volumes; the label of one suffices.
-    pub(super) fn settings(
-        &self,
-        wanted: &BTreeMap<&str, StandbySettings<'a>>,
-    ) -> Option<StandbySettings<'a>> {
-        let own = self.claims.keys().filter_map(|name| wanted.get(name));
-        own.copied().reduce(StandbySettings::and)
     }
 
     /// Returns the standby that has exactly these volumes.
