@@ -18,6 +18,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::upgrade::OnUpgrade;
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
+use std::cell::RefCell;
 use std::sync::Arc;
 use wsw_api::access::User;
 use wsw_api::control::Write;
@@ -281,6 +282,17 @@ pub fn json(status: StatusCode, value: &impl Serialize) -> Result<Response, ApiE
 /// Creates a JSON response with status 200.
 pub fn ok(value: &impl Serialize) -> Result<Response, ApiError> {
     json(StatusCode::OK, value)
+}
+
+/// The same for a long list, of which only one converted object is in memory at a time.
+pub fn list(objects: impl Iterator<Item: Serialize>) -> Result<Response, ApiError> {
+    struct Lazy<I>(RefCell<I>);
+    impl<I: Iterator<Item: Serialize>> Serialize for Lazy<I> {
+        fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq(&mut *self.0.borrow_mut())
+        }
+    }
+    ok(&Lazy(RefCell::new(objects)))
 }
 
 /// Creates an empty response with status 200.

@@ -27,12 +27,8 @@ pub async fn list(call: Call) -> Answer {
         call.backend.leader().await,
         call.backend.unreachable().await,
     );
-    let nodes: Vec<_> = store
-        .nodes()
-        .filter(|found| matches(found, &filters))
-        .map(|found| node::object(found, leader, &silent))
-        .collect();
-    call::ok(&nodes)
+    let nodes = store.nodes().filter(|found| matches(found, &filters));
+    call::list(nodes.map(|found| node::object(found, leader, &silent)))
 }
 
 /// Matches `label` with engine labels and `node.label` with labels set by users. Every node counts

@@ -72,12 +72,10 @@ pub async fn list(call: Call) -> Answer {
             .collect(),
         (None, None) => store.tasks().collect(),
     };
-    let tasks: Vec<_> = found
+    let wanted = found
         .into_iter()
-        .filter(|task| matches(&store, task, &filter))
-        .map(|task| writer.task(task))
-        .collect();
-    call::ok(&tasks)
+        .filter(|task| matches(&store, task, &filter));
+    call::list(wanted.map(|task| writer.task(task)))
 }
 
 /// Resolves the filters. Like in moby, an unknown service or node is an error, which the CLI
