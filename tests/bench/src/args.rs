@@ -100,6 +100,9 @@ pub struct Options {
     /// Largest number of tasks in the network with names, one on each node; 0 leaves it out
     #[arg(long, value_name = "NUMBER", default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(0..=1_000))]
     pub network_tasks: u32,
+    /// Measure only the joins, the start of the tasks, and the loss of a node and of the leader
+    #[arg(long)]
+    pub failures_only: bool,
     /// Timing of the managers' elections: lan or wan, as for `wsw daemon`
     #[arg(long, value_name = "PROFILE", value_parser = ["lan", "wan"], default_value = "lan")]
     pub raft_timing: String,

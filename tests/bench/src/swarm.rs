@@ -112,17 +112,24 @@ async fn measure(options: Options, managers: &Path, nodes: &Path, figures: Figur
     Box::pin(join::run(bench, addresses, nodes)).await?;
     join::idle(bench, ["idle.cpu", "idle.leader"], "empty swarm").await?;
     Box::pin(scale::prepare(bench)).await?;
-    reads::idle(bench).await?;
+    let is_whole = !bench.options.failures_only;
+    if is_whole {
+        reads::idle(bench).await?;
+    }
     Box::pin(scale::run(bench)).await?;
-    Box::pin(reads::loaded(bench)).await?;
-    let names = ["idle.loaded.cpu", "idle.loaded.leader"];
-    join::idle(bench, names, "full load").await?;
-    Box::pin(services::small(bench)).await?;
-    Box::pin(services::port(bench)).await?;
-    Box::pin(services::network(bench)).await?;
+    if is_whole {
+        Box::pin(reads::loaded(bench)).await?;
+        let names = ["idle.loaded.cpu", "idle.loaded.leader"];
+        join::idle(bench, names, "full load").await?;
+        Box::pin(services::small(bench)).await?;
+        Box::pin(services::port(bench)).await?;
+        Box::pin(services::network(bench)).await?;
+    }
     let killed = Box::pin(failures::node(bench)).await?;
     Box::pin(failures::leader(bench)).await?;
-    Box::pin(update::run(bench)).await?;
+    if is_whole {
+        Box::pin(update::run(bench)).await?;
+    }
     // A killed leader does not say that it has lost the leadership, so its successor does not count.
     let elections = lost_leaderships(bench);
     let lost = bench.lost_nodes.count_without(&killed_names(killed));
