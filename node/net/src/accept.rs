@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use wsw_api::volume::MAX_STANDBYS;
 use wsw_api::{ClusterId, NodeId};
 
 /// Concurrent handshakes: each costs about a millisecond of a core and a few packets of the
@@ -35,6 +36,8 @@ const MAX_CONNECTIONS: usize = 32_768;
 /// Concurrent connections of one node: a few of each protocol, and as many that are dead but not
 /// detected yet.
 const MAX_OF_NODE: usize = 64;
+/// The same for standbys, which have one each. They count apart, or they would lock the node out.
+const MAX_STANDBYS_OF_NODE: usize = 2 * MAX_STANDBYS + MAX_OF_NODE;
 /// Nodes whose latest certificate expiry is remembered: as many as a cluster has.
 const MAX_SHOWN: usize = 12_000;
 /// Longest timer. Certificates are checked again at least this often, because a timer of years
@@ -64,8 +67,8 @@ pub trait Gate: Send + Sync + 'static {
 /// Handlers by protocol.
 pub type Handlers = BTreeMap<Protocol, Arc<dyn Handler>>;
 
-/// Node of an accepted connection, if it has shown a certificate, and the connection's number.
-type OpenKey = (Option<NodeId>, u64);
+/// Node of an accepted connection, if it has shown a certificate; whether it is for a standby; its number.
+type OpenKey = (Option<NodeId>, bool, u64);
 
 /// Accepted connection that is open.
 struct OpenConnection {
@@ -218,9 +221,9 @@ impl Acceptor {
             (Some(peer), _) => self.admits(&serving, peer, protocol)?,
         }
         let node = connection.peer().map(|peer| peer.node);
+        let is_standby = protocol == Protocol::Standby;
         let mut open = self.open.lock();
-        if open.1.len() >= MAX_CONNECTIONS
-            || (node.is_some() && of_node(&open.1, node) >= MAX_OF_NODE)
+        if open.1.len() >= MAX_CONNECTIONS || (node.is_some() && is_full(&open.1, node, is_standby))
         {
             return Err(Error::Busy("too many connections".into()));
         }
@@ -230,7 +233,7 @@ impl Acceptor {
             .into_iter()
             .for_each(|peer| self.record_expiry(peer));
         open.0 += 1;
-        let id = (node, open.0);
+        let id = (node, is_standby, open.0);
         open.1.insert(
             id,
             OpenConnection {
@@ -330,9 +333,16 @@ impl AcceptRules {
     }
 }
 
-/// Counts the connections of one node.
-fn of_node<T>(open: &BTreeMap<OpenKey, T>, node: Option<NodeId>) -> usize {
-    open.range((node, 0)..=(node, u64::MAX)).count()
+/// True if a node has as many connections of this kind as it may.
+fn is_full<T>(open: &BTreeMap<OpenKey, T>, node: Option<NodeId>, is_standby: bool) -> bool {
+    let limit = if is_standby {
+        MAX_STANDBYS_OF_NODE
+    } else {
+        MAX_OF_NODE
+    };
+    open.range((node, is_standby, 0)..=(node, is_standby, u64::MAX))
+        .count()
+        >= limit
 }
 
 fn protocol(connection: &quinn::Connection) -> Option<Protocol> {
@@ -348,11 +358,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn counts_the_connections_of_one_node() {
+    fn nodes_and_their_standbys_have_separate_limits() {
         let node = |number: u8| Some(NodeId::from_bytes([number; 16]));
-        let keys = [(None, 1), (node(1), 2), (node(2), 3), (node(1), 4)];
-        let open: BTreeMap<OpenKey, ()> = keys.map(|key| (key, ())).into();
-        let nodes = [None, node(1), node(2), node(3)];
-        assert_eq!(nodes.map(|node| of_node(&open, node)), [1, 2, 1, 0]);
+        let mut open = BTreeMap::new();
+        for (own, is_standby, count) in [
+            (1, false, MAX_OF_NODE),
+            (1, true, MAX_STANDBYS),
+            (2, false, MAX_OF_NODE - 1),
+            (2, true, MAX_STANDBYS_OF_NODE),
+        ] {
+            open.extend(
+                (0..)
+                    .take(count)
+                    .map(|at| ((node(own), is_standby, at), ())),
+            );
+        }
+        let full = |own| [false, true].map(|is_standby| is_full(&open, node(own), is_standby));
+        assert_eq!(
+            [1, 2, 3].map(full),
+            [[true, false], [false, true], [false; 2]]
+        );
     }
 }

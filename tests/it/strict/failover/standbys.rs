@@ -132,8 +132,28 @@ fn standby_of_a_wasm_task_takes_over() {
 
 mod long {
     use super::*;
-    use crate::harness::{LoopDisk, Release, Setup, Version, sized};
+    use crate::harness::{LoopDisk, Release, Setup, Version, guest_path, sized};
     use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn many_standbys_between_two_nodes_lock_nothing_out() {
+        let (mut cluster, count) = (Cluster::of(1), sized(70, 200));
+        let flags = "-l wsw.volume.standby=1h -l wsw.volume.standby.pause=1m --mount source=v{{.Task.Slot}},target=/data";
+        let guest = guest_path("hello_http");
+        (cluster.manager.line(&format!(
+            "service create -q --name db --replicas {count} {flags} {guest}"
+        )))
+        .ok();
+        for slot in 1..=count {
+            wait_standby(&cluster.manager, &format!("v{slot}"), "State", "current");
+        }
+        // Its connections stay open at the manager for a while.
+        cluster.workers[0].kill();
+        cluster.workers[0].restart();
+        let create = format!("service create -q --name web --constraint node.role==worker {guest}");
+        cluster.manager.line(&create).ok();
+        assert!(!cluster.manager.log().contains("too many connections"));
+    }
 
     /// Writes the same number to many files of two volumes, one after the other.
     const WRITER: &str = r#"printf x >>/data/starts; for n in $(seq 100000); do for f in $(seq 20); do printf %8d $n 1<>/data/$f; printf %8d $n 1<>/log/$f; done; sleep 0.01; done"#;
