@@ -26,6 +26,9 @@ use wsw_archive::files;
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// The same without claims, for the deletion of old copies.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
+/// Rest after a pass over all claims, for each of them and at most. Changes gather meanwhile.
+const CLAIM_REST: Duration = Duration::from_micros(500);
+const MAX_REST: Duration = Duration::from_millis(250);
 /// Surveys that send an empty list of stray copies after one that was not: the leader may compare the
 /// first with a state that does not have the earlier list yet.
 const EMPTY_LISTS: u8 = 2;
@@ -232,7 +235,16 @@ impl Volumes {
                 let this = self.clone();
                 measurement = Some(tokio::task::spawn_blocking(move || this.measure()));
             }
+            self.rest().await;
         }
+    }
+
+    /// Waits after a pass over all claims. With hundreds of them, a pass for each change would keep the
+    /// lock from everybody else.
+    pub(super) async fn rest(&self) {
+        let claims = self.lock().claims.table.as_ref().map_or(0, BTreeMap::len);
+        let rest = CLAIM_REST.saturating_mul(claims.try_into().unwrap_or(u32::MAX));
+        tokio::time::sleep(rest.min(MAX_REST)).await;
     }
 
     pub(super) fn reports(&self) -> Vec<VolumeReport> {

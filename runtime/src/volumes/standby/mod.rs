@@ -145,9 +145,11 @@ impl Volumes {
             let own = &self.lock().standbys;
             !own.needed.is_empty() || !own.reports.is_empty()
         };
+        let tick = tokio::time::sleep(TICK_INTERVAL);
+        self.rest().await;
         tokio::select! {
             () = self.signals.standbys.notified() => {}
-            () = tokio::time::sleep(TICK_INTERVAL), if is_busy => {}
+            () = tick, if is_busy => {}
         }
     }
 }

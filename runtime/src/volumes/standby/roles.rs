@@ -6,6 +6,7 @@
 use super::super::disk;
 use super::super::{State, Volumes};
 use super::replica::{Refusal, Replica};
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -68,6 +69,7 @@ impl Volumes {
                     .home = Some(claim.node);
             }
         }
+        let current = BTreeSet::from_iter(claims.iter().filter_map(|it| it.replication.id()));
         for (id, replica) in state.standbys.replicas.clone() {
             let (key, files) = (format!("{}{id}", disk::STANDBY), replica.files_at_rest());
             let has = |name: &str| {
@@ -75,17 +77,15 @@ impl Volumes {
                     .as_ref()
                     .is_none_or(|files| files.copy(name).is_some())
             };
-            let is_needed = claims.iter().any(|claim| {
-                let own = &claim.replication;
-                own.id() == Some(id) || (own.source == Some(id) && has(&claim.name))
-            });
-            let is_dismissed = claims
-                .iter()
-                .any(|claim| state.claims.dismissal(claim) == Some(id));
+            let is_needed = current.contains(&id)
+                || (claims.iter()).any(|it| it.replication.source == Some(id) && has(&it.name));
             let is_orphan = state.is_orphan(&key, is_needed, now);
             let Some(mut files) = files.filter(|_| !is_needed) else {
                 continue;
             };
+            let is_dismissed = claims
+                .iter()
+                .any(|claim| state.claims.dismissal(claim) == Some(id));
             let names = files.record.iter().flat_map(|record| &record.volumes);
             let left = Vec::from_iter(names.filter_map(|name| Some((name, files.copy(name)?))));
             let retired = match left.is_empty() || is_dismissed {
