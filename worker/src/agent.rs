@@ -31,7 +31,7 @@ use wsw_api::volume::Survey;
 use wsw_api::{NodeId, SessionId, TaskId};
 use wsw_ingress::floating::Standings;
 use wsw_ingress::gateway::{self, Gateway};
-use wsw_ingress::ports::{Ingress, Problem};
+use wsw_ingress::ports::{Ingress, Problem, host_ports};
 use wsw_runtime::Executor;
 
 /// Delay before ports published in host mode follow a change of task states.
@@ -125,6 +125,8 @@ struct AgentLoop {
     standings: watch::Receiver<Standings>,
     disk_problem: Option<String>,
     publish_at: Option<Instant>,
+    /// False only if no task publishes a port in host mode.
+    has_host_ports: bool,
     /// Time of the next decisions without a manager.
     offline_at: Option<Instant>,
     /// The node has given up its assignments, because it was removed from the swarm.
@@ -170,6 +172,7 @@ impl Agent {
             problems,
             disk_problem: None,
             publish_at: None,
+            has_host_ports: true,
             is_removed: false,
             offline_at: Some(Instant::now() + OFFLINE_AFTER),
         };
@@ -360,6 +363,7 @@ impl AgentLoop {
 
     fn assign(&mut self, set: Assignments) {
         self.offline_at = None;
+        self.has_host_ports |= (set.templates.iter()).any(|it| host_ports(it).next().is_some());
         if self.agent.tasks.apply(set) {
             self.publish();
         }
@@ -414,13 +418,15 @@ impl AgentLoop {
     /// Schedules an update of ports published in host mode, which follow the tasks on this node.
     /// One update covers many changes.
     fn statuses(&mut self) {
-        if self.publish_at.is_none() && self.agent.tasks.has_host_ports() {
-            self.publish_at = Some(Instant::now() + HOST_PORT_DELAY);
+        if self.has_host_ports {
+            self.publish_at
+                .get_or_insert(Instant::now() + HOST_PORT_DELAY);
         }
     }
 
     fn publish(&mut self) {
         self.publish_at = None;
+        self.has_host_ports = self.has_host_ports && self.agent.tasks.has_host_ports();
         self.agent.ingress.set(self.agent.tasks.table());
     }
 

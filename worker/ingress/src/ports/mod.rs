@@ -240,11 +240,8 @@ impl IngressLoop {
     }
 
     async fn close(&mut self, which: impl Fn(&PortKey, &Listener) -> bool) {
-        let (closing, kept) = std::mem::take(&mut self.listeners)
-            .into_iter()
-            .partition(|(key, open)| which(key, open));
-        self.listeners = kept;
-        for open in BTreeMap::into_values(closing) {
+        let closing = Vec::from_iter(self.listeners.extract_if(.., |key, open| which(key, open)));
+        for (_, open) in closing {
             open.task.abort();
             // Wait until the future is dropped: only then is the socket closed and the port free
             // for another service.
