@@ -127,6 +127,12 @@ async fn fulfil(node: Weak<Node>, volumes: Volumes, duty: Duty) {
             volumes.record_grant(id, lease::now(), Err(Refusal::Silent(why)));
             sleep(RETRY_DELAY).await;
         },
+        Duty::Probe(id, home) => {
+            while Link::dial(&node, home).await.is_err() {
+                sleep(RETRY_DELAY).await;
+            }
+            volumes.record_probe(id);
+        }
         Duty::Follow(id, home) => {
             let snapshots = async {
                 let mut delay = RETRY_DELAY;

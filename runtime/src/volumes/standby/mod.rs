@@ -59,6 +59,8 @@ pub enum Duty {
     Renew(JobId, NodeId),
     /// It gets snapshots from this home.
     Follow(JobId, NodeId),
+    /// It checks that this home is up, before it deletes the copy of a dismissed standby.
+    Probe(JobId, NodeId),
 }
 
 /// State of this daemon process.
@@ -136,7 +138,9 @@ impl Volumes {
         let renewals = (own.shipping.iter()).map(|(id, it)| Duty::Renew(*id, it.standby.node));
         let homes =
             (own.replicas.iter()).filter_map(|(id, it)| Some(Duty::Follow(*id, it.home()?)));
-        renewals.chain(homes).collect()
+        let probes = (state.claims.all().into_iter())
+            .filter_map(|it| Some(Duty::Probe(state.claims.dismissal(&it)?, it.node)));
+        renewals.chain(homes).chain(probes).collect()
     }
 
     /// Waits until [`Self::keep_standbys`] may have something to do.

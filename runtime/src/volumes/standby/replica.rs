@@ -64,6 +64,8 @@ pub(super) struct Record {
 /// What can be asked while the files change.
 pub(super) struct Status {
     pub home: Option<NodeId>,
+    /// The home has answered after the standby was dismissed.
+    pub has_heard_home: bool,
     /// Time of the newest data; none without a copy, or after a pass could not be applied.
     pub taken: Option<Time>,
     /// No pass is pending.
@@ -106,6 +108,7 @@ impl Replica {
         let record: Option<Record> = read(&path.join(RECORD)).ok().filter(|_| barred.is_some());
         let status = Status {
             home: record.as_ref().map(|it| it.home),
+            has_heard_home: false,
             taken: record.as_ref().map(|it| it.taken),
             is_whole: record.as_ref().is_some_and(|it| it.pending.is_empty()),
             barred: barred.unwrap_or_default(),

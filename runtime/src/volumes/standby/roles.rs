@@ -1,7 +1,7 @@
 //! This node as a standby: its leases, its promotion, and the end of its copies.
 //!
-//! Invariant: a copy is deleted only when the leader has dismissed it. One that the swarm has forgotten is set
-//! aside, because it may be the only one.
+//! Invariant: a copy is deleted only when the leader has dismissed it, and its home has answered since: the leader
+//! learns of a dead home some seconds late. Any other copy is set aside, because it may be the only one.
 
 use super::super::disk;
 use super::super::{State, Volumes};
@@ -83,11 +83,13 @@ impl Volumes {
             let Some(mut files) = files.filter(|_| !is_needed) else {
                 continue;
             };
-            let is_dismissed = claims
-                .iter()
-                .any(|claim| state.claims.dismissal(claim) == Some(id));
             let names = files.record.iter().flat_map(|record| &record.volumes);
             let left = Vec::from_iter(names.filter_map(|name| Some((name, files.copy(name)?))));
+            let is_unwanted = |name: &str| {
+                (state.claims.any(name)).is_some_and(|it| state.claims.dismissal(it) == Some(id))
+            };
+            let is_dismissed = replica.status.lock().has_heard_home
+                && left.iter().all(|(name, _)| is_unwanted(name));
             let retired = match left.is_empty() || is_dismissed {
                 true if files.record.is_some()
                     || is_dismissed
@@ -154,6 +156,14 @@ impl Volumes {
         files
             .copy(&claim.name)
             .map_or(Ok(()), |copy| place(state, copy))
+    }
+
+    /// Records the answer to a [`Duty::Probe`](super::Duty::Probe).
+    pub fn record_probe(&self, id: JobId) {
+        if let Some(replica) = self.lock().standbys.replicas.get(&id) {
+            replica.status.lock().has_heard_home = true;
+        }
+        self.signals.standbys.notify_one();
     }
 
     /// Answers a node's request for a lease.

@@ -130,6 +130,30 @@ fn standby_of_a_wasm_task_takes_over() {
     standby_takes_over(Workload::Wasm);
 }
 
+#[test]
+fn copy_stays_if_the_standby_ends_before_the_home_is_known_to_be_dead() {
+    let mut cluster = Workload::Wasm.database(&STANDBY);
+    cluster.set_heartbeat("1m");
+    fs::write(cluster.workers[0].volume("data").join("row"), "word").unwrap();
+    wait_snapshot(&cluster.manager, "data");
+    cluster.workers[0].lose_power();
+    let end = "service update -d --label-add wsw.volume.standby=off db";
+    cluster.manager.line(end).ok();
+    let standby = &cluster.workers[1];
+    until_value(
+        "the end of the standby",
+        || entries(standby, ".standby-"),
+        Vec::is_empty,
+    );
+    let [aside] = &entries(standby, ".old-")[..] else {
+        panic!("the only copy is gone")
+    };
+    assert_eq!(
+        fs::read(standby.volume(aside).join("row")).unwrap(),
+        b"word"
+    );
+}
+
 mod long {
     use super::*;
     use crate::harness::{LoopDisk, Release, Setup, Version, guest_path, sized};
