@@ -57,7 +57,9 @@ fn warning(volume: &ClusterVolume, standby: &VolumeStandby) -> String {
             format!(" If {home} is only cut off, its tasks go on answering there until it is back.")
         }
     };
-    format!("{node} will be the home of the volume {name}. {loss}{others}")
+    format!(
+        "{node} will be the home of the volume {name}, and of all other volumes of its task. {loss}{others}"
+    )
 }
 
 /// Runs `volume promote`.
