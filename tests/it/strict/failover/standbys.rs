@@ -76,6 +76,7 @@ fn standby_takes_over(workload: Workload) {
         asked.code == 1 && asked.out.contains("s old, and all later writes are lost"),
         "{asked}"
     );
+    assert!(asked.out.contains("all other volumes"), "{asked}");
     let refusal = cluster
         .manager
         .line(&format!("volume claim -f data {}", ids[0]))
@@ -151,6 +152,23 @@ fn copy_stays_if_the_standby_ends_before_the_home_is_known_to_be_dead() {
     assert_eq!(
         fs::read(standby.volume(aside).join("row")).unwrap(),
         b"word"
+    );
+}
+
+#[test]
+fn copy_of_a_volume_stays_when_its_task_drops_another() {
+    let second = ["--mount", "source=log,target=/log"];
+    let cluster = Workload::Wasm.database(&[&STANDBY[..], &second].concat());
+    let (manager, standby) = (&cluster.manager, &cluster.workers[1]);
+    wait_snapshot(manager, "log");
+    fs::write(cluster.workers[0].volume("data").join("row"), "word").unwrap();
+    wait_snapshot(manager, "data");
+    manager.line("service update -d --mount-rm /log db").ok();
+    let has_row = |name: &String| standby.volume(name).join("row").exists();
+    until_value(
+        "the old copy",
+        || entries(standby, ".old-"),
+        |all| all.iter().any(has_row),
     );
 }
 
