@@ -288,10 +288,10 @@ fn loss_after_a_failover_points_to_the_old_home() {
     };
     let all = Problems::of(&world.store, &facts);
     let advice = Vec::from_iter(all.iter().map(|it| it.remedy())).join("\n");
-    for wanted in ["before its failover", "Keep the old copy on n1"] {
-        assert!(advice.contains(wanted), "{advice}");
+    assert!(advice.contains("before its failover"), "{advice}");
+    for harmful in ["empty volume", "volume rm"] {
+        assert!(!advice.contains(harmful), "{advice}");
     }
-    assert!(!advice.contains("empty volume"), "{advice}");
 }
 
 #[test]
