@@ -144,7 +144,6 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
 
     /// Runs the loop until the leadership ends.
     pub async fn run(mut self, stop: &CancellationToken) -> Exit {
-        self.view.leads.set(true);
         let exit = loop {
             if let Some(exit) = self.health() {
                 break exit;
@@ -184,7 +183,6 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             self.changes.extend(changes);
             self.gather_heartbeats();
         };
-        self.view.leads.set(false);
         self.view.collect(false);
         self.count_sessions(0);
         for queued in self.writes {

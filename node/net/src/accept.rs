@@ -177,18 +177,13 @@ impl Acceptor {
                 return connection.close(why, &reason);
             }
         };
-        if protocol != Protocol::Spare {
-            connection.allow(protocol);
-        }
-        let paths = async {
-            connection.allowed().await;
-            nat::serve_session(&self.traversal, &connection, Side::Leader).await;
-        };
+        let limits = protocol.limits();
+        connection.grant(limits.streams, limits.window);
         if let Some(handler) = self.serving().handlers.get(&protocol) {
             tokio::select! {
                 () = handler.serve(connection.clone()) => {}
                 _ = connection.closed() => {}
-                () = paths, if protocol.is_session() => {}
+                () = nat::serve_session(&self.traversal, &connection, Side::Leader), if protocol == Protocol::Session => {}
                 () = self.expired(peer.as_deref()) => connection.close(Close::Refused, "the certificate has expired"),
             }
         }
@@ -317,7 +312,6 @@ impl AcceptRules {
         Err(Error::Refused(match protocol {
             Protocol::Join
             | Protocol::Session
-            | Protocol::Spare
             | Protocol::Attach
             | Protocol::KeyValue
             | Protocol::Raft => "this node is not a manager".into(),

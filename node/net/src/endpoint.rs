@@ -287,7 +287,8 @@ impl Endpoint {
         }
         let connection = Connection::new(connection, Some(Arc::new(peer)));
         if protocol.is_mutual() {
-            connection.allow(protocol);
+            let limits = protocol.limits();
+            connection.grant(limits.streams, limits.window);
         }
         Ok(connection)
     }

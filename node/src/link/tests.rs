@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::member::Membership;
+use crate::seams::SessionStream;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use wsw_api::join::{JoinAnswer, JoinRequest};
@@ -41,10 +42,6 @@ impl Dialer for Refusing {
         } else {
             Error::Unreachable(manager, String::new())
         })
-    }
-
-    async fn wait_for_call(&self, _: SocketAddr) -> Result<Box<dyn Call>, Error> {
-        Err(self.first.clone())
     }
 
     async fn request_certificate(
@@ -102,7 +99,6 @@ async fn dialled(first: Error, nodes: usize, seconds: u64) -> Vec<SocketAddr> {
         incarnation: 0,
         trust: None,
         stretch: stretch(nodes),
-        spares: false,
     });
     let dialled = Arc::<Mutex<Vec<SocketAddr>>>::default();
     let link = Link::<AdaptiveRuntime> {
