@@ -7,6 +7,7 @@
 //! Invariant: a mark is removed only by the plan that handles it.
 
 use crate::plan::{Backlog, Dirty, Plan, Reports};
+use crate::release::Stacks;
 use crate::store::{ChangeSet, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::gateway::requests::Requests;
@@ -23,9 +24,8 @@ pub struct Agenda {
     held: BTreeMap<ServiceId, Option<ServiceId>>,
     backlogs: BTreeMap<ServiceId, Backlog>,
     pub(crate) reports: Reports,
-    /// Time at which a release is due.
-    pub(crate) release_at: Option<Time>,
-    /// The same for the holders of floating addresses.
+    pub(crate) stacks: Stacks,
+    /// Time at which the holders of floating addresses are due.
     pub(crate) holders_at: Option<Time>,
 }
 
@@ -44,6 +44,7 @@ impl Agenda {
         for (service, slots) in &touched.decide {
             self.dirty.slots.entry(*service).or_default().extend(slots);
         }
+        self.stacks.marked.extend(touched.stacks.iter().cloned());
         self.dirty.homes.extend(&touched.homes);
         self.dirty.nodes.extend(&touched.nodes);
         self.dirty.capacity |= touched.capacity;
@@ -88,13 +89,18 @@ impl Agenda {
     pub fn next_wake(&self) -> Option<Time> {
         let service = self.queue.first().map(|(at, _)| *at);
         let updates = self.backlogs.values().filter_map(|backlog| backlog.wake);
-        let others = [service, self.release_at, self.holders_at];
+        let others = [service, self.stacks.next_wake(), self.holders_at];
         updates.chain(others.into_iter().flatten()).min()
     }
 
     /// True when there is something to plan.
     pub fn is_due(&self, now: Time) -> bool {
         !self.dirty.is_empty() || self.next_wake().is_some_and(|at| at <= now)
+    }
+
+    /// Takes the stacks whose releases may have a step to take.
+    pub(crate) fn take_stacks(&mut self, view: &Store, now: Time) -> BTreeSet<String> {
+        self.stacks.take(view, &self.dirty, now)
     }
 
     /// Takes all marks and everything that is due.

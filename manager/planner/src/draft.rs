@@ -95,8 +95,8 @@ impl Draft {
 
     /// Plans everything that is dirty on the copy, and updates the agenda.
     pub fn plan(&mut self, agenda: &mut Agenda, mint: &mut Mint<'_>) -> Plan {
-        agenda.release_at = self.advance_releases(mint);
         agenda.touch(&self.touched);
+        self.advance_releases(agenda, mint);
         agenda.reports.prune(&self.copy);
         let plan = plan(&self.copy, &agenda.take(self.now), self.now, mint);
         agenda.absorb(&plan);
@@ -115,17 +115,23 @@ impl Draft {
     }
 
     /// Takes the steps of releases that are due. They are writes to services, so each needs the state
-    /// after the one before. Returns the time of the next step without an event.
-    fn advance_releases(&mut self, mint: &mut Mint<'_>) -> Option<Time> {
+    /// after the one before.
+    fn advance_releases(&mut self, agenda: &mut Agenda, mint: &mut Mint<'_>) {
         loop {
-            let release::Due { actions, wake } = release::due(&self.copy, self.now);
+            let mut actions = Vec::new();
+            for stack in agenda.take_stacks(&self.copy, self.now) {
+                let due = release::due(&self.copy, &stack, self.now);
+                agenda.stacks.note(&stack, &due);
+                actions.extend(due.actions);
+            }
             if actions.is_empty() {
-                return wake;
+                return;
             }
             for action in actions {
                 let piece = release::carry_out(&self.copy, action, self.now, mint);
                 self.stage(None, piece.guards, piece.changes);
             }
+            agenda.touch(&self.touched);
         }
     }
 

@@ -7,6 +7,7 @@
 //! others have been monitored, except one whose data another service takes over: it has exited before
 //! that one is written. Services that are replaced are removed before any other step.
 
+mod agenda;
 mod compose;
 pub mod data;
 mod difference;
@@ -19,6 +20,7 @@ mod replace_tests;
 mod tests;
 mod writes;
 
+pub(crate) use agenda::Stacks;
 pub use compose::{add_defaults, inherit_volumes};
 pub use difference::{difference, pauses};
 pub use preview::{begin, next_number, review, successions, try_out};
@@ -43,11 +45,13 @@ const LOG_GRACE_PERIOD: Nanos = 3 * SECOND;
 /// Length of the reason that a release stores.
 const LONGEST_REASON: usize = 1_000;
 
-/// Decisions about all releases.
+/// Decisions about the releases of a stack.
 #[derive(Debug, Default)]
 pub(crate) struct Due {
     pub actions: Vec<Action>,
     pub wake: Option<Time>,
+    /// One of them waits for more than that time.
+    pub is_busy: bool,
 }
 
 impl Due {
@@ -66,16 +70,17 @@ impl Due {
 }
 
 /// Returns what has to be done now.
-pub(crate) fn due(view: &Store, now: Time) -> Due {
+pub(crate) fn due(view: &Store, stack: &str, now: Time) -> Due {
     let mut due = Due::default();
-    for release in view.releases() {
+    for release in view.releases_of(stack) {
+        due.is_busy |= release.head.state.is_in_progress();
         match release.head.state {
             State::Deploying => deploy(view, release, now, &mut due),
             State::RollingBack => roll_back(view, release, now, &mut due),
             _ => {}
         }
     }
-    history::trim(view, now, &mut due);
+    history::trim(view, stack, now, &mut due);
     due
 }
 
@@ -208,6 +213,8 @@ fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
             .values()
             .filter(|part| matches!(part.step, Step::Waiting | Step::Cleared))
     };
+    let is_coming = verdicts.values().any(|it| matches!(it, Verdict::Coming(_)));
+    due.is_busy = is_coming || due.wake.is_none() || waiting().next().is_some();
     let is_settled = verdicts.values().all(|it| matches!(it, Verdict::Done));
     let find = |name: &str| parts.get(name).map(|part| &**part);
     let mut next: Vec<_> = waiting().filter(|part| part.spec.is_some()).collect();

@@ -271,3 +271,19 @@ fn rollback_skips_a_version_whose_update_failed() {
     assert_eq!(roll_back(&mut world, "app_web").unwrap(), "app:latest");
     assert!(roll_back(&mut world, "app_web").is_err());
 }
+
+#[test]
+fn only_a_busy_release_is_looked_at_in_every_round() {
+    let is_looked_at = |world: &World| {
+        let mut stacks = super::Stacks::default();
+        stacks.note("app", &super::due(&world.store, "app", world.now));
+        !stacks
+            .take(&world.store, &Default::default(), world.now)
+            .is_empty()
+    };
+    let mut world = World::latest(1);
+    begin(&mut world, vec![service("web", &[])]).unwrap();
+    assert!(is_looked_at(&world));
+    assert_eq!(finish(&mut world, true), State::Complete);
+    assert!(!is_looked_at(&world));
+}

@@ -158,16 +158,14 @@ impl Store {
                 self.set_certificate(host, new.as_deref(), touched)
             }
             Change::SetIssuer(name, credentials) => self.set_issuer(name, credentials.as_ref()),
-            Change::PutRelease(head, parts) => self.put_release(head, parts),
+            Change::PutRelease(head, parts) => self.put_release(head, parts, touched),
             Change::ReleaseStep {
                 stack,
                 number,
                 service,
                 step,
-            } => self.set_release_step((stack.clone(), *number), service, *step),
-            Change::RemoveRelease { stack, number } => {
-                self.releases.remove(&(stack.clone(), *number));
-            }
+            } => self.set_release_step((stack.clone(), *number), service, *step, touched),
+            Change::RemoveRelease { stack, number } => self.remove_release(stack, *number, touched),
             Change::SetAlerts(rows) => set_rows(&mut self.alerts, rows),
             Change::SetMutes(rows) => set_rows(&mut self.mutes, rows),
             Change::SetSwarmBackups(new) => self.swarm_backups.clone_from(new),

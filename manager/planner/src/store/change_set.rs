@@ -42,6 +42,8 @@ pub struct ChangeSet {
     pub volume_homes: bool,
     /// Names of the certificates that changed, or whose orders did.
     pub certificates: BTreeSet<String>,
+    /// Stacks whose releases changed.
+    pub stacks: BTreeSet<String>,
     /// A floating address has another holder, or its job has ended.
     pub holders: bool,
 }
@@ -58,6 +60,7 @@ impl ChangeSet {
         self.capacity |= other.capacity;
         self.services.extend(other.services);
         self.nodes.extend(other.nodes);
+        self.stacks.extend(other.stacks);
         self.payloads.extend(other.payloads);
         self.networks.extend(other.networks);
         self.attachments.extend(other.attachments);

@@ -1,6 +1,6 @@
 //! Releases of stacks in the store.
 
-use super::Store;
+use super::{ChangeSet, Store};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -71,7 +71,13 @@ impl Store {
         names.any(|name| self.service_by_name(name).is_some())
     }
 
-    pub(super) fn put_release(&mut self, head: &Arc<Release>, parts: &[Arc<Part>]) {
+    pub(super) fn put_release(
+        &mut self,
+        head: &Arc<Release>,
+        parts: &[Arc<Part>],
+        touched: &mut ChangeSet,
+    ) {
+        touched.stacks.insert(head.stack.clone());
         let key = (head.stack.clone(), head.number);
         let known = self.releases.get(&key).filter(|it| it.head.id == head.id);
         let mut all = known.map(|it| it.parts.clone()).unwrap_or_default();
@@ -81,7 +87,19 @@ impl Store {
             .insert(key, StoredRelease { head, parts: all });
     }
 
-    pub(super) fn set_release_step(&mut self, key: (String, u64), service: &str, step: Step) {
+    pub(super) fn remove_release(&mut self, stack: &str, number: u64, touched: &mut ChangeSet) {
+        touched.stacks.insert(stack.to_owned());
+        self.releases.remove(&(stack.to_owned(), number));
+    }
+
+    pub(super) fn set_release_step(
+        &mut self,
+        key: (String, u64),
+        service: &str,
+        step: Step,
+        touched: &mut ChangeSet,
+    ) {
+        touched.stacks.insert(key.0.clone());
         let current = self.service_by_name(service).map(|it| it.spec.clone());
         let release = self.releases.get_mut(&key);
         let Some(part) = release.and_then(|it| it.parts.get_mut(service)) else {

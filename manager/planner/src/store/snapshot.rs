@@ -267,7 +267,7 @@ impl Store {
         store.alerts = alerts.map(|own| (own.subject.clone(), own)).collect();
         store.issuers = snapshot.issuers.into_iter().collect();
         for (head, parts) in &snapshot.releases {
-            store.put_release(head, parts);
+            store.put_release(head, parts, &mut touched);
         }
         for (id, outcome) in snapshot.requests {
             store.request_order.push_back(id);
