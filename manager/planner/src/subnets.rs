@@ -65,16 +65,18 @@ fn used_up() -> Error {
 
 /// Lowest number above all that are in use, so that a number is not reused soon.
 fn number(view: &Store) -> u32 {
-    let allocations = view.networks().filter_map(|network| {
-        let allocation = network.allocation.as_ref()?;
-        Some(allocation.number)
-    });
-    let used: BTreeSet<u32> = allocations.collect();
-    let highest = used.last().copied().unwrap_or_default();
+    let used = || {
+        view.networks().filter_map(|network| {
+            let allocation = network.allocation.as_ref()?;
+            Some(allocation.number)
+        })
+    };
+    let highest = used().max().unwrap_or_default();
     let next = highest.saturating_add(1).max(FIRST_NUMBER);
     if next <= LAST_NUMBER {
         return next;
     }
+    let used = BTreeSet::from_iter(used());
     let mut all = FIRST_NUMBER..=LAST_NUMBER;
     all.find(|number| !used.contains(number)).unwrap_or(next)
 }

@@ -42,17 +42,13 @@ pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> R
             "network with name {name} already exists"
         )));
     }
-    let others = view
-        .networks()
-        .filter(|other| other.spec.scope == spec.scope);
-    let taken: Vec<Subnet> = others
-        .flat_map(|other| subnets::of_network(other))
-        .collect();
+    let taken = || {
+        let others = view.networks().filter(|it| it.spec.scope == spec.scope);
+        others.flat_map(|other| subnets::of_network(other))
+    };
     if named.iter().enumerate().any(|(at, subnet)| {
-        taken
-            .iter()
-            .chain(named.iter().take(at))
-            .any(|other| subnet.overlaps(other))
+        let mut others = taken().chain(named.iter().take(at).copied());
+        others.any(|other| subnet.overlaps(&other))
     }) {
         return Err(Error::forbidden(
             "invalid pool request: Pool overlaps with other one on this address space",

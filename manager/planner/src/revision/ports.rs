@@ -87,11 +87,9 @@ pub(crate) fn allocate(
         });
         let number = match before {
             Some(at) => Some(kept.remove(at).published),
-            None => DYNAMIC.into_iter().find(|number| {
+            None => view.free_ports(port.protocol, DYNAMIC).find(|number| {
                 let key = (port.protocol, *number);
-                !own.contains(&key)
-                    && !mine.contains(&key)
-                    && view.port_owner(port.protocol, *number).is_none()
+                !own.contains(&key) && !mine.contains(&key)
             }),
         };
         let Some(number) = number else {

@@ -61,6 +61,7 @@ pub use snapshot::{SNAPSHOT_VERSION, Snapshot};
 
 use imbl::{OrdMap, OrdSet, Vector};
 use std::net::{IpAddr, Ipv4Addr};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use wsw_api::access::{Access, Grants, Name, User};
 use wsw_api::alert::Alert;
@@ -285,6 +286,19 @@ impl Store {
     /// Service that publishes this port on the ingress.
     pub fn port_owner(&self, protocol: Protocol, published: u16) -> Option<ServiceId> {
         self.ports.get(&(protocol, published)).copied()
+    }
+
+    /// The ports of a range that no service publishes on the ingress, in order.
+    pub(crate) fn free_ports(
+        &self,
+        protocol: Protocol,
+        range: RangeInclusive<u16>,
+    ) -> impl Iterator<Item = u16> {
+        let taken = self
+            .ports
+            .range((protocol, *range.start())..=(protocol, *range.end()));
+        let mut taken = taken.map(|((_, port), _)| *port).peekable();
+        range.filter(move |port| taken.next_if_eq(port).is_none())
     }
 
     /// Ids of the global services.
