@@ -37,6 +37,9 @@ use wsw_ingress::ports;
 use wsw_ingress::relay::Relay;
 use wsw_runtime::{AdoptedTask, Executor, ServiceDialer};
 
+/// Fewer addresses of nodes cost less to receive again than to compare.
+const MIN_HELD_PEERS: usize = 512;
+
 /// Identity of this node and its shared services.
 #[derive(Clone)]
 pub struct NodeContext {
@@ -253,9 +256,11 @@ impl Tasks {
 
     /// Returns the shared tables as this node has them.
     pub fn held_chunks(&self) -> HeldChunks {
+        let has_many_peers = self.set.peers.len() >= MIN_HELD_PEERS;
+        let peers = self.set.peers.values().filter(|_| has_many_peers);
         let mut tables = vec![TableRows {
             endpoints: self.set.endpoints.values().cloned().collect(),
-            peers: self.set.peers.values().cloned().collect(),
+            peers: peers.cloned().collect(),
             gateway: self.context.gateway.rows(),
             ..TableRows::default()
         }];

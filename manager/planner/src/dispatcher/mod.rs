@@ -185,9 +185,7 @@ impl Sessions {
             self.tables.service(view, &service.id);
             self.follow_offline(view, &service.id);
         }
-        for node in view.nodes() {
-            self.tables.peers.node(view, &node.id);
-        }
+        self.tables.peers.fill(view);
         self.tables.networks.fill(view);
         self.tables.gateway.fill(view);
         let services = view.services().map(|service| service.id);
@@ -387,9 +385,10 @@ impl Sessions {
 
     /// Closes the node's session and returns it, if there is one.
     fn end(&mut self, node: &NodeId) -> Option<Session> {
+        let ended = self.live.remove(node)?;
         self.tables_quiet_until = Time(0);
         self.unsent.remove(node);
-        self.live.remove(node)
+        Some(ended)
     }
 
     fn goodbye(&mut self, view: &Store, node: NodeId, why: Goodbye, now: Time) -> Vec<Change> {

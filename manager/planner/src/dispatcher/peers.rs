@@ -91,6 +91,15 @@ impl PeerTables {
         self.all.rows.last() + self.of_hubs.rows.last()
     }
 
+    /// Adds all nodes in the order in which they joined, so that most keep the group that they had with the
+    /// last leader.
+    pub(super) fn fill(&mut self, view: &Store) {
+        let nodes = view.nodes().map(|node| (node.meta.created_at, node.id));
+        for (_, id) in BTreeSet::from_iter(nodes) {
+            self.node(view, &id);
+        }
+    }
+
     /// Updates the rows of a node.
     pub(super) fn node(&mut self, view: &Store, id: &NodeId) {
         let node = view.node(id);

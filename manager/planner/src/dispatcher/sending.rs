@@ -47,11 +47,12 @@ impl Sessions {
     pub fn frames(&mut self, view: &Store, node: NodeId, now: Time) -> Vec<Assignments> {
         self.now = self.now.max(now);
         self.quiet_until = Time(0);
+        let is_new = self.needs_complete_set(&node);
         let Some(session) = self.live.get_mut(&node) else {
             return Vec::new();
         };
         self.unsent.remove(&node);
-        let flush_at = session.sent.flush_at(&self.tables);
+        let flush_at = session.sent.flush_at(&self.tables).filter(|_| !is_new);
         let frames = session.sent.frames(view, node, &mut self.tables, now);
         if session.sent.flush_at(&self.tables) != flush_at {
             self.tables_quiet_until = Time(0);
