@@ -19,6 +19,7 @@ use tokio::process::{Child, Command};
 use wsw_builder::Error;
 use wsw_builder::files;
 use wsw_builder::git::{Repository, is_commit};
+use wsw_shim_common::search_path;
 
 const PROGRAM: &str = "git";
 /// Time for the list of a server's branches and tags, which is a few MiB at most.
@@ -128,7 +129,11 @@ fn login(repository: &Repository) -> Vec<(&'static str, String)> {
 /// Runs git in a directory and returns its output.
 async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, Error> {
     let repository = git.repository;
-    let mut command = Command::new(PROGRAM);
+    // For a bare name, the standard library would fork the daemon with all its memory.
+    let program = std::env::var("PATH")
+        .ok()
+        .and_then(|path| search_path::find(&path, PROGRAM));
+    let mut command = Command::new(program.unwrap_or_else(|| PROGRAM.into()));
     for setting in SETTINGS {
         command.args(["-c", setting]);
     }
