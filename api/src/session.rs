@@ -47,6 +47,8 @@ pub const MAX_MANAGER_FRAME: usize = 32 << 20;
 pub const MAX_FRAMES: usize = 64;
 /// Nodes that find a new leader with the usual pauses and time-outs.
 const NODES_OF_STRETCH: usize = 2_000;
+/// Nodes whose handshakes cost a new leader so little that spare connections are not worth their traffic.
+const NODES_WITHOUT_SPARES: usize = 128;
 
 /// Frame of a worker.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -161,6 +163,14 @@ pub struct Managers {
     /// usual size. See [`stretch`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stretch: Option<u32>,
+    /// Workers keep a spare connection to each other manager. Set by the leader only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spares: bool,
+}
+
+/// Returns [`Managers::spares`] for a swarm of this size.
+pub fn needs_spares(nodes: usize) -> bool {
+    nodes > NODES_WITHOUT_SPARES
 }
 
 /// Returns [`Managers::stretch`] for a swarm of this size. All its nodes lose a leader at the same moment,

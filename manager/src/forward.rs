@@ -139,6 +139,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             incarnation: self.incarnation().unwrap_or_default(),
             trust: None,
             stretch: wsw_api::session::stretch(store.node_count()),
+            spares: false,
         }
     }
 

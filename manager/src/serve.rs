@@ -12,17 +12,23 @@ use crate::peers::Peers;
 use async_trait::async_trait;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use wsw_api::join::{JoinAnswer, JoinRequest, MAX_JOIN_FRAME};
 use wsw_api::session::{MAX_MANAGER_FRAME, MAX_WORKER_FRAME, ManagerFrame, WorkerFrame};
 use wsw_net::{
-    Close, Connection, Error, FrameReceiver, FrameSender, Handler, Handlers, Protocol, TransferEnd,
-    carry,
+    Close, Connection, Error, FrameReceiver, FrameSender, Handler, Handlers, Protocol, RecvStream,
+    SendStream, TransferEnd, carry,
 };
 
 /// Longest wait for the first frame of a new connection.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest duration of a join, which includes a write; moby's timeout of a join.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
+/// Workers that a new leader has called, and that have not answered yet. Their answers fit into the
+/// buffer of its socket.
+const MAX_CALLS: usize = 128;
+/// Time after which a call no longer counts as one of them: its worker is slow, or gone.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Manager {
     /// Returns the handlers of all protocols that a manager serves.
@@ -31,9 +37,14 @@ impl Manager {
         let session: Arc<dyn Handler> = Arc::new(Sessions(self.clone()));
         let peers: Arc<dyn Handler> = Arc::new(Peers(self.clone()));
         let attachments: Arc<dyn Handler> = Arc::new(Attachments(self.clone()));
+        let spares = Spares {
+            sessions: Sessions(self.clone()),
+            calls: Semaphore::new(MAX_CALLS),
+        };
         [
             (Protocol::Join, join),
             (Protocol::Session, session),
+            (Protocol::Spare, Arc::new(spares)),
             (Protocol::Raft, peers),
             (Protocol::Attach, attachments),
             (Protocol::KeyValue, Arc::new(KeyValues(self.clone()))),
@@ -93,18 +104,10 @@ impl Sessions {
             .map(|manager| refusal(own, manager));
         earlier.or_else(|| (heard > own).then(|| format!("the manager that was asked is of incarnation {own} of the swarm, which is at {heard} by now")))
     }
-}
 
-#[async_trait]
-impl Handler for Sessions {
-    async fn serve(&self, connection: Connection) {
+    async fn run(&self, connection: &Connection, (send, receive): (SendStream, RecvStream)) {
         let Some(node) = connection.peer().map(|peer| peer.node) else {
             return;
-        };
-        let Ok(Ok((send, receive))) =
-            tokio::time::timeout(FIRST_FRAME_TIMEOUT, connection.accept()).await
-        else {
-            return connection.close(Close::Fault, "no session began");
         };
         let mut receive = FrameReceiver::<WorkerFrame>::new(receive, MAX_WORKER_FRAME);
         match tokio::time::timeout(FIRST_FRAME_TIMEOUT, receive.next()).await {
@@ -150,6 +153,46 @@ impl Handler for Sessions {
             TransferEnd::Failed(error) => {
                 tracing::debug!(%node, %error, "session connection ended")
             }
+        }
+    }
+}
+
+#[async_trait]
+impl Handler for Sessions {
+    async fn serve(&self, connection: Connection) {
+        match tokio::time::timeout(FIRST_FRAME_TIMEOUT, connection.accept()).await {
+            Ok(Ok(stream)) => self.run(&connection, stream).await,
+            _ => connection.close(Close::Fault, "no session began"),
+        }
+    }
+}
+
+/// Connections that become sessions when this manager leads.
+struct Spares {
+    sessions: Sessions,
+    calls: Semaphore,
+}
+
+#[async_trait]
+impl Handler for Spares {
+    async fn serve(&self, connection: Connection) {
+        let manager = &self.sessions.0.0;
+        let leads = &manager.view.leads;
+        let turn = loop {
+            leads.wait_for(|leads| leads).await;
+            let turn = self.calls.acquire().await;
+            // A worker gives up a session whose hello waits in a long queue.
+            drop(manager.outbox.arrivals.reserve().await);
+            if leads.get() {
+                break turn;
+            }
+        };
+        connection.allow(Protocol::Spare);
+        let answer = tokio::time::timeout(CALL_TIMEOUT, connection.accept()).await;
+        drop(turn);
+        match answer {
+            Ok(Ok(stream)) => Box::pin(self.sessions.run(&connection, stream)).await,
+            _ => self.sessions.serve(connection).await,
         }
     }
 }

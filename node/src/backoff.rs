@@ -34,6 +34,9 @@ const MAX_DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// One in this many rounds dials all managers even if the last known leader is at its limit of
 /// handshakes, because it may have lost the leadership.
 const CROWDED_ROUNDS: u32 = 8;
+/// Longest pause before a spare connection is dialled: at first, and after many failures. All workers
+/// dial a new or restarted manager, and none is in a hurry.
+const SPARE_BACKOFF: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(60));
 
 /// Failed rounds of a node's attempts, each over all managers.
 #[derive(Debug)]
@@ -57,7 +60,7 @@ impl Backoff {
             .min(MAX_DIAL_TIMEOUT)
     }
 
-    /// Reports whether a crowded leader ends the current round.
+    /// Reports whether the current round relies on a crowded leader, or on the call of a new one.
     pub fn waits_for_leader(&self) -> bool {
         self.rounds % CROWDED_ROUNDS != CROWDED_ROUNDS - 1
     }
@@ -66,22 +69,38 @@ impl Backoff {
     /// round.
     pub fn after_session(&mut self) -> Duration {
         self.rounds = 0;
-        self.pause(MAX_BACKOFF)
+        self.pause((FIRST_BACKOFF, MAX_BACKOFF))
     }
 
     /// Returns the pause after a round without a session; `refused` if a manager refused the node.
     pub fn after_failure(&mut self, refused: bool) -> Duration {
-        let pause = self.pause(if refused {
+        let limit = if refused {
             REFUSED_BACKOFF
         } else {
             MAX_BACKOFF
-        });
+        };
+        let pause = self.pause((FIRST_BACKOFF, limit));
         self.rounds = self.rounds.saturating_add(1);
         pause
     }
 
-    fn pause(&self, limit: Duration) -> Duration {
-        let longest = FIRST_BACKOFF
+    /// Returns the pause before a spare connection is dialled.
+    pub fn before_spare(&self) -> Duration {
+        self.pause(SPARE_BACKOFF)
+    }
+
+    /// Counts the end of a spare connection as a failure, unless it has lasted.
+    pub fn after_spare(&mut self, lasted: Duration) {
+        let has_failed = lasted < SPARE_BACKOFF.1;
+        self.rounds = if has_failed {
+            self.rounds.saturating_add(1)
+        } else {
+            0
+        };
+    }
+
+    fn pause(&self, (first, limit): (Duration, Duration)) -> Duration {
+        let longest = first
             .saturating_mul(2_u32.saturating_pow(self.rounds))
             .min(limit);
         let shortest = longest / SPREAD;

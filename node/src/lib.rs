@@ -31,6 +31,7 @@ mod node;
 pub mod role;
 pub mod seams;
 pub mod sockets;
+mod spares;
 pub mod transport;
 pub mod trust;
 

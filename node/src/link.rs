@@ -8,7 +8,8 @@
 use crate::address_watch;
 use crate::backoff::Backoff;
 use crate::member::{Record, Trouble};
-use crate::seams::{Dialer, LocalWorker, Transport};
+use crate::seams::{Call, Dialer, LocalWorker, SessionStream, Transport};
+use crate::spares::{Awaited, Spares};
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use wsw_api::NodeId;
 use wsw_api::session::{MAX_FRAMES, ManagerFrame, Managers, WorkerFrame};
 use wsw_api::spec::NodeRole;
 use wsw_api::trust::Trust;
+use wsw_manager::raft::types::RaftId;
 use wsw_manager::{AsyncRuntime, Leadership, Manager};
 use wsw_net::Error;
 use wsw_planner::dispatcher::REMOVED;
@@ -26,6 +28,8 @@ use wsw_planner::dispatcher::REMOVED;
 /// Interval at which a manager's node checks who leads, and pause before a new session with the
 /// manager of this process.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The same interval while it has a session with another manager.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// A session without a welcome is opened again after this; an election takes a fraction of it.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(10);
 /// A manager whose node has no session for so long dials the others: it may have been demoted while it
@@ -95,17 +99,22 @@ impl<RT: AsyncRuntime> Link<RT> {
                 {
                     // The record of a node that always led itself names no other manager.
                     self.record.learn(&manager.managers(&self.node));
-                    self.try_all(&mut backoff, &mut None).await;
+                    self.try_all(&mut backoff, &mut None, &Awaited::default())
+                        .await;
                     seen = Instant::now();
                 }
-                Leadership::There(_, fallback) => {
+                Leadership::There(known, fallback) => {
                     let managers = manager.managers(&self.node);
                     self.record.learn(&managers);
                     if let Some(leader) = leader_addr(&managers).or_else(|| fallback.parse().ok())
                         && let Some(dialer) = self.transport.control().await
                     {
                         let limit = backoff.dial_limit();
-                        let (welcomed, _) = self.session(&*dialer, leader, limit).await;
+                        let welcomed = tokio::select! {
+                            biased;
+                            (welcomed, _) = self.session(&*dialer, leader, limit) => welcomed,
+                            () = replaced(manager, known) => true,
+                        };
                         pause = if welcomed {
                             seen = Instant::now();
                             backoff.after_session()
@@ -149,10 +158,36 @@ impl<RT: AsyncRuntime> Link<RT> {
 
     /// Sessions of a worker's node.
     async fn remote(&self) {
+        let awaited = Awaited::default();
+        let mut spares = Spares::new(&*self.transport, &self.record, &awaited);
+        let mut called = None;
+        loop {
+            tokio::select! {
+                biased;
+                () = self.follow_leader(called.take(), &awaited) => return,
+                (manager, call) = spares.call() => {
+                    tracing::info!(%manager, "a new leader has called this node");
+                    called = Some(call);
+                }
+            }
+        }
+    }
+
+    /// Sessions until the worker has stopped: with a manager that has called, then with any that leads.
+    async fn follow_leader(&self, call: Option<Box<dyn Call>>, awaited: &Awaited) {
         let mut backoff = Backoff::new(self.node);
+        if let Some(call) = call
+            && let Ok(stream) = call.answer(self.first_frame()).await
+        {
+            self.carry(stream).await;
+            if self.is_over() {
+                return;
+            }
+            self.pause(backoff.after_session()).await;
+        }
         let mut logged = None;
         loop {
-            let round = self.try_all(&mut backoff, &mut logged).await;
+            let round = self.try_all(&mut backoff, &mut logged, awaited).await;
             if self.is_over() {
                 return;
             }
@@ -164,7 +199,12 @@ impl<RT: AsyncRuntime> Link<RT> {
 
     /// Dials each known manager once, the leader as soon as one of them names it. A session is
     /// followed by a pause: other nodes have lost the leader at the same moment.
-    async fn try_all(&self, backoff: &mut Backoff, logged: &mut Option<String>) -> Outcome {
+    async fn try_all(
+        &self,
+        backoff: &mut Backoff,
+        logged: &mut Option<String>,
+        awaited: &Awaited,
+    ) -> Outcome {
         let mut all = Outcome::default();
         let Some(dialer) = self.transport.control().await else {
             return all;
@@ -172,6 +212,12 @@ impl<RT: AsyncRuntime> Link<RT> {
         let mut round = Round::new(self.record.managers());
         let mut is_removed = false;
         while let Some(manager) = round.next() {
+            // Thousands of handshakes would delay its calls. In a smaller swarm the leader would not wait
+            // until a broken spare connection is noticed.
+            if awaited.contains(&manager) && self.record.stretch() > 1 && backoff.waits_for_leader()
+            {
+                continue;
+            }
             let limit = backoff.dial_limit();
             let (welcomed, cause) = self.session(&*dialer, manager, limit).await;
             all.welcomed = welcomed;
@@ -224,19 +270,24 @@ impl<RT: AsyncRuntime> Link<RT> {
         dial_limit: Duration,
     ) -> (bool, Error) {
         self.record.forget_leader();
-        let first = WorkerFrame::Incarnation {
+        let opening = dialer.open_session(manager, self.first_frame());
+        match tokio::time::timeout(dial_limit * self.record.stretch(), opening).await {
+            Ok(Ok(stream)) => self.carry(stream).await,
+            Ok(Err(error)) => (false, error),
+            Err(_) => (false, Error::Unreachable(manager, "nobody answers".into())),
+        }
+    }
+
+    fn first_frame(&self) -> WorkerFrame {
+        WorkerFrame::Incarnation {
             manager: self.manager.as_ref().and_then(Manager::incarnation),
             heard: self.record.get().incarnation,
-        };
+        }
+    }
+
+    /// The rest of a [session](Self::session) that is open.
+    async fn carry(&self, stream: Box<dyn SessionStream>) -> (bool, Error) {
         let stretch = || self.record.stretch();
-        let opened =
-            tokio::time::timeout(dial_limit * stretch(), dialer.open_session(manager, first))
-                .await
-                .unwrap_or_else(|_| Err(Error::Unreachable(manager, "nobody answers".into())));
-        let stream = match opened {
-            Ok(stream) => stream,
-            Err(error) => return (false, error),
-        };
         let (to_manager, from_worker) = mpsc::channel::<WorkerFrame>(MAX_FRAMES);
         let (into, mut incoming) = mpsc::channel::<ManagerFrame>(MAX_FRAMES);
         let (to_worker, from_manager) = mpsc::channel::<ManagerFrame>(MAX_FRAMES);
@@ -284,6 +335,7 @@ impl<RT: AsyncRuntime> Link<RT> {
         self.record.learn(managers);
         if leads {
             self.record.learn_incarnation(managers.incarnation);
+            self.record.learn_followers(managers);
             (self.role)(managers.role);
             if let Some(manager) = &self.manager {
                 manager.check_listed(managers);
@@ -295,6 +347,19 @@ impl<RT: AsyncRuntime> Link<RT> {
             }
         } else {
             self.record.lead(leader_addr(managers));
+        }
+    }
+}
+
+/// Returns once another manager leads. The session with a dead leader would end only after its next
+/// heartbeat.
+async fn replaced<RT: AsyncRuntime>(manager: &Manager<RT>, known: RaftId) {
+    loop {
+        tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        match manager.leading() {
+            Leadership::Here => return,
+            Leadership::There(leader, _) if leader != known => return,
+            _ => {}
         }
     }
 }

@@ -9,12 +9,14 @@ use crate::network::Network;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::session::{ManagerPeer, Managers};
 use wsw_api::spec::NodeRole;
@@ -115,6 +117,7 @@ pub struct Record {
     leader: Mutex<Option<SocketAddr>>,
     /// [`Managers::stretch`] as a manager gave it last.
     stretch: AtomicU32,
+    followers: watch::Sender<BTreeSet<SocketAddr>>,
 }
 
 impl Record {
@@ -124,6 +127,7 @@ impl Record {
             membership: Mutex::new(membership),
             leader: Mutex::default(),
             stretch: AtomicU32::new(1),
+            followers: watch::Sender::default(),
         }
     }
 
@@ -233,6 +237,18 @@ impl Record {
             return;
         }
         self.change(|membership| membership.managers = known);
+    }
+
+    /// Records the managers to which the leader wants spare connections.
+    pub fn learn_followers(&self, managers: &Managers) {
+        let is_wanted = |peer: &&ManagerPeer| managers.spares && Some(peer.node) != managers.leader;
+        let wanted = managers.peers.iter().filter(is_wanted).take(MAX_MANAGERS);
+        (self.followers).send_replace(wanted.filter_map(|peer| peer.addr.parse().ok()).collect());
+    }
+
+    /// Subscribes to those managers.
+    pub fn followers(&self) -> watch::Receiver<BTreeSet<SocketAddr>> {
+        self.followers.subscribe()
     }
 
     /// Factor of the pauses and time-outs in the search for a leader.
@@ -422,6 +438,7 @@ mod tests {
             incarnation: 3,
             trust: None,
             stretch: None,
+            spares: false,
         };
         // A worker repeats this with each session.
         for _ in 0..3 {

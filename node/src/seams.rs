@@ -43,6 +43,8 @@ pub trait Dialer: Send + Sync {
         manager: SocketAddr,
         first: WorkerFrame,
     ) -> Result<Box<dyn SessionStream>, Error>;
+    /// Opens a spare connection, and waits until its manager leads and calls this node.
+    async fn wait_for_call(&self, manager: SocketAddr) -> Result<Box<dyn Call>, Error>;
     /// Requests a new certificate for this node's key.
     async fn request_certificate(
         &self,
@@ -52,6 +54,13 @@ pub trait Dialer: Send + Sync {
     /// Shows the current certificate, so that the manager keeps connections that were opened with
     /// the previous one.
     async fn show_certificate(&self, manager: SocketAddr) -> Result<(), Error>;
+}
+
+/// A spare connection whose manager waits for a session.
+#[async_trait]
+pub trait Call: Send {
+    /// Opens the session and sends its first frame.
+    async fn answer(self: Box<Self>, first: WorkerFrame) -> Result<Box<dyn SessionStream>, Error>;
 }
 
 /// An open session.

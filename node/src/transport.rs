@@ -4,7 +4,7 @@
 //! Never: chooses a manager ([`crate::link`], [`crate::join`]).
 
 use crate::network::Network;
-use crate::seams::{Dialer, JoinDialer, LocalWorker, SessionStream, Transport};
+use crate::seams::{Call, Dialer, JoinDialer, LocalWorker, SessionStream, Transport};
 use async_trait::async_trait;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use wsw_api::trust::Issuer;
 use wsw_manager::identity::token::Token;
 use wsw_net::{
     Close, Connection, Endpoint, Error, ExpectedPeer, FrameReceiver, FrameSender, Protocol,
-    RecvStream, TransferEnd, carry, dial_unknown,
+    RecvStream, SendStream, TransferEnd, carry, dial_unknown,
 };
 use wsw_worker::Worker;
 
@@ -46,15 +46,19 @@ impl Dialer for Endpoint {
         let connection = self
             .dial(manager, ExpectedPeer::Manager, Protocol::Session)
             .await?;
-        let (send, receive) = connection.open().await?;
-        let mut send = FrameSender::<WorkerFrame>::new(send, MAX_WORKER_FRAME);
-        send.send(&first).await?;
-        Ok(Box::new(QuicSession {
-            endpoint: self.clone(),
-            connection,
-            send,
-            receive,
-        }))
+        let stream = connection.open().await?;
+        QuicSession::new(self, connection, stream)
+            .answer(first)
+            .await
+    }
+
+    async fn wait_for_call(&self, manager: SocketAddr) -> Result<Box<dyn Call>, Error> {
+        let connection = self
+            .dial(manager, ExpectedPeer::Manager, Protocol::Spare)
+            .await?;
+        tracing::info!(%manager, "spare connection opened");
+        let stream = connection.open_when_allowed().await?;
+        Ok(QuicSession::new(self, connection, stream))
     }
 
     async fn request_certificate(
@@ -94,6 +98,32 @@ struct QuicSession {
     connection: Connection,
     send: FrameSender<WorkerFrame>,
     receive: RecvStream,
+}
+
+impl QuicSession {
+    fn new(
+        endpoint: &Endpoint,
+        connection: Connection,
+        (send, receive): (SendStream, RecvStream),
+    ) -> Box<Self> {
+        Box::new(Self {
+            endpoint: endpoint.clone(),
+            connection,
+            send: FrameSender::new(send, MAX_WORKER_FRAME),
+            receive,
+        })
+    }
+}
+
+#[async_trait]
+impl Call for QuicSession {
+    async fn answer(
+        mut self: Box<Self>,
+        first: WorkerFrame,
+    ) -> Result<Box<dyn SessionStream>, Error> {
+        self.send.send(&first).await?;
+        Ok(self)
+    }
 }
 
 #[async_trait]

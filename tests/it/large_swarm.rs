@@ -1,9 +1,10 @@
-//! Workers of a swarm so large that they do not get each other's addresses until they need them.
+//! Workers of a swarm so large that they do not get each other's addresses until they need them, and
+//! keep spare connections.
 
 use crate::harness::overlay::{Container, create_server, tun};
 use crate::harness::{
-    Cluster, Node, Release, Root, Setup, Version, for_each_release, free_tcp_port, get_from,
-    guest_path, require, until,
+    Cluster, Managers, Node, Release, Root, Setup, Version, for_each_release, free_tcp_port,
+    get_from, guest_path, require, until,
 };
 use std::net::SocketAddr;
 use wsw_api::NodeId;
@@ -19,8 +20,17 @@ for_each_release!(has_binary: long: released_worker_reaches_other_groups);
 /// Starts a manager and a worker, and fills their group with nodes that never begin a session.
 fn full_group() -> Cluster {
     let cluster = Cluster::of(1);
-    let (token, manager) = (cluster.token("worker"), cluster.manager.remote());
-    let manager: SocketAddr = manager.parse().expect("it is an address");
+    fill(&cluster.manager);
+    cluster
+}
+
+fn fill(manager: &Node) {
+    let token = manager
+        .line("swarm join-token -q worker")
+        .ok()
+        .trim()
+        .to_owned();
+    let manager: SocketAddr = manager.remote().parse().expect("it is an address");
     let runtime = tokio::runtime::Runtime::new().expect("threads can be started");
     for number in 0..FILLERS {
         let (csr, key) = wsw_manager::identity::ca::request().expect("there is randomness");
@@ -39,7 +49,6 @@ fn full_group() -> Cluster {
         let joined = runtime.block_on(target.join(&UnknownCluster, &request, key));
         joined.expect("the manager admits the node");
     }
-    cluster
 }
 
 /// Starts a manager and two workers of different groups.
@@ -140,4 +149,32 @@ mod long {
         let near = Container::only(manager, "near");
         until("an answer in the network", || near.load("http://far/"));
     }
+}
+
+#[test]
+fn new_leader_calls_its_workers() {
+    let (mut managers, worker) = (Managers::of(3), Managers::node());
+    managers.join(&worker, "worker");
+    let logged = |text: &str, count: usize| {
+        until(text, || {
+            let log = worker.log();
+            (log.matches(text).count() >= count)
+                .then_some(())
+                .ok_or(log)
+        });
+    };
+    // The worker cannot notice a dead leader before its successor calls.
+    (managers.nodes[0].line("swarm update --dispatcher-heartbeat 1m")).ok();
+    fill(&managers.nodes[0]);
+    logged("spare connection opened", 2);
+
+    let leader = managers.leader(0);
+    let other = managers.others(leader)[0];
+    managers.nodes[leader].kill();
+    logged("a new leader has called this node", 1);
+    managers.wait_writes(other, "elected");
+    let (place, guest) = (on(&worker), guest_path("hello_http"));
+    let create = format!("service create -q --name web {place} {guest}");
+    managers.nodes[other].line(&create).ok();
+    assert_eq!(worker.line("ps -q").ok().lines().count(), 1);
 }

@@ -153,6 +153,10 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             {
                 break exit;
             }
+            // Only now, because the first round plans everything.
+            if !self.view.leads.get() {
+                self.view.leads.set(true);
+            }
             let view = self.view.store();
             self.trust(&view);
             self.workers.send(&view, self.clock.now());
@@ -183,6 +187,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             self.changes.extend(changes);
             self.gather_heartbeats();
         };
+        self.view.leads.set(false);
         self.view.collect(false);
         self.count_sessions(0);
         for queued in self.writes {

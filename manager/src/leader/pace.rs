@@ -2,7 +2,7 @@
 //!
 //! Owns: both limits. Neither delays anything in a small swarm.
 //! Invariant: workers alone cannot keep the leader busy. An entry costs every manager much more than a
-//! row in it, and votes and heartbeats share their threads with the frames of all sessions.
+//! row in it, and the API shares its threads with the frames of all sessions.
 //! Never: reads a clock, delays a write of the API.
 
 use std::time::Duration;

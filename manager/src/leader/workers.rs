@@ -20,7 +20,7 @@ use tracing::{debug, info};
 use wsw_api::entry::Change;
 use wsw_api::gateway::requests::Requests;
 use wsw_api::id::{NodeId, ServiceId, SessionId, SourceId};
-use wsw_api::session::{ManagerFrame, Managers, WorkerFrame, stretch};
+use wsw_api::session::{ManagerFrame, Managers, WorkerFrame, needs_spares, stretch};
 use wsw_api::spec::NodeRole;
 use wsw_api::time::Time;
 use wsw_planner::Mint;
@@ -32,7 +32,7 @@ use wsw_planner::{ChangeSet, Store};
 /// megabytes, and all workers of a cluster may return at the same moment.
 pub const MAX_COMPLETE_SETS: usize = 32;
 /// Unsent differences at which the leader creates no more. The threads that send them also read the
-/// node's port: if they fell behind, the kernel would drop packets, among them Raft's.
+/// node's port: if they fell behind, the kernel would drop packets.
 pub const MAX_UNTAKEN_DIFFERENCES: usize = 32;
 
 /// All workers' connections of a leader.
@@ -95,6 +95,7 @@ impl Workers {
                 incarnation: 0,
                 trust: None,
                 stretch: None,
+                spares: false,
             },
             managers_number: 0,
             last_served: NodeId::default(),
@@ -287,7 +288,8 @@ impl Workers {
         };
         let may_differ = touched.cluster
             || touched.nodes.iter().any(is_manager)
-            || self.managers.stretch != stretch(view.node_count());
+            || self.managers.stretch != stretch(view.node_count())
+            || self.managers.spares != needs_spares(view.node_count());
         if may_differ && self.read_managers(view) {
             let all: Vec<ConnectionId> = self.connections.keys().copied().collect();
             all.into_iter().for_each(|id| self.send_managers(id, view));
@@ -310,6 +312,7 @@ impl Workers {
             incarnation: view.cluster().map_or(0, |cluster| cluster.incarnation),
             trust: wsw_planner::trust::wanted(view),
             stretch: stretch(view.node_count()),
+            spares: needs_spares(view.node_count()),
         };
         let has_changed = current != self.managers;
         if has_changed {

@@ -51,6 +51,8 @@ pub struct View {
     /// Set once this process has led. Before that, the last entries of the log may be committed and
     /// not applied.
     pub has_led: AtomicBool,
+    /// True while the leader loop takes sessions.
+    pub leads: Ordered<bool>,
     pub snapshots: Newest,
     pub reversion: Reversion,
     pub divergence: Divergence,
@@ -87,6 +89,7 @@ impl Default for View {
             shown: RwLock::default(),
             applied: Ordered::default(),
             has_led: AtomicBool::new(false),
+            leads: Ordered::default(),
             snapshots: Newest::default(),
             reversion: Reversion::default(),
             divergence: Divergence::default(),

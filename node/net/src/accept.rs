@@ -177,13 +177,18 @@ impl Acceptor {
                 return connection.close(why, &reason);
             }
         };
-        let limits = protocol.limits();
-        connection.grant(limits.streams, limits.window);
+        if protocol != Protocol::Spare {
+            connection.allow(protocol);
+        }
+        let paths = async {
+            connection.allowed().await;
+            nat::serve_session(&self.traversal, &connection, Side::Leader).await;
+        };
         if let Some(handler) = self.serving().handlers.get(&protocol) {
             tokio::select! {
                 () = handler.serve(connection.clone()) => {}
                 _ = connection.closed() => {}
-                () = nat::serve_session(&self.traversal, &connection, Side::Leader), if protocol == Protocol::Session => {}
+                () = paths, if protocol.is_session() => {}
                 () = self.expired(peer.as_deref()) => connection.close(Close::Refused, "the certificate has expired"),
             }
         }
@@ -312,6 +317,7 @@ impl AcceptRules {
         Err(Error::Refused(match protocol {
             Protocol::Join
             | Protocol::Session
+            | Protocol::Spare
             | Protocol::Attach
             | Protocol::KeyValue
             | Protocol::Raft => "this node is not a manager".into(),

@@ -5,6 +5,7 @@
 
 use crate::error::{Close, Error};
 use crate::peer::Peer;
+use crate::protocol::Protocol;
 use crate::silence::{POLL_INTERVAL, Silence, Traffic};
 use crate::stream::{RecvStream, SendStream};
 use bytes::Bytes;
@@ -13,6 +14,7 @@ use rustls::pki_types::CertificateDer;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 use wsw_api::overlay::tunnel::EXPORT_LABEL;
 
 /// Longest wait for permission to open a stream. After that the peer has reached its limit, and the
@@ -26,11 +28,16 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Connection {
     inner: quinn::Connection,
     peer: Option<Arc<Peer>>,
+    allowed: Arc<Notify>,
 }
 
 impl Connection {
     pub(crate) fn new(inner: quinn::Connection, peer: Option<Arc<Peer>>) -> Self {
-        Self { inner, peer }
+        Self {
+            inner,
+            peer,
+            allowed: Arc::default(),
+        }
     }
 
     /// Identity of the peer. `None` without a client certificate, or when only the root's digest
@@ -51,11 +58,15 @@ impl Connection {
 
     /// Opens a stream. The peer is notified with the first byte.
     pub async fn open(&self) -> Result<(SendStream, RecvStream), Error> {
-        match tokio::time::timeout(OPEN_TIMEOUT, self.inner.open_bi()).await {
-            Ok(Ok((send, receive))) => Ok((SendStream::new(send), RecvStream(receive))),
-            Ok(Err(error)) => Err(Error::of(&error)),
-            Err(_) => Err(Error::Busy("it grants no more streams".into())),
-        }
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, self.open_when_allowed()).await;
+        opened.unwrap_or_else(|_| Err(Error::Busy("it grants no more streams".into())))
+    }
+
+    /// Opens a stream, however long the peer takes to allow it.
+    pub async fn open_when_allowed(&self) -> Result<(SendStream, RecvStream), Error> {
+        let opened = self.inner.open_bi().await;
+        let (send, receive) = opened.map_err(|error| Error::of(&error))?;
+        Ok((SendStream::new(send), RecvStream(receive)))
     }
 
     /// Accepts the next stream of the peer.
@@ -160,9 +171,18 @@ impl Connection {
         }
     }
 
-    pub(crate) fn grant(&self, streams: u32, window: u32) {
-        self.inner.set_receive_window(window.into());
-        self.inner.set_max_concurrent_bi_streams(streams.into());
+    /// Lets the peer open the streams of a protocol. Only for [`Protocol::Spare`] is that left to the handler.
+    pub fn allow(&self, protocol: Protocol) {
+        let limits = protocol.limits();
+        self.inner.set_receive_window(limits.window.into());
+        self.inner
+            .set_max_concurrent_bi_streams(limits.streams.into());
+        self.allowed.notify_one();
+    }
+
+    /// Waits for [`Self::allow`].
+    pub(crate) async fn allowed(&self) {
+        self.allowed.notified().await;
     }
 }
 

@@ -287,8 +287,7 @@ impl Endpoint {
         }
         let connection = Connection::new(connection, Some(Arc::new(peer)));
         if protocol.is_mutual() {
-            let limits = protocol.limits();
-            connection.grant(limits.streams, limits.window);
+            connection.allow(protocol);
         }
         Ok(connection)
     }

@@ -11,6 +11,8 @@ pub enum Protocol {
     Join,
     /// Session of a worker with the leader.
     Session,
+    /// The same with a manager that does not lead yet. It calls the worker by allowing the stream.
+    Spare,
     /// Parts of images, by digest.
     Blob,
     /// Clients' connections to tasks on another node. Both sides open streams.
@@ -52,9 +54,10 @@ pub(crate) struct Limits {
 
 impl Protocol {
     /// All protocols.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Join,
         Self::Session,
+        Self::Spare,
         Self::Blob,
         Self::Relay,
         Self::Logs,
@@ -74,6 +77,7 @@ impl Protocol {
         match self {
             Self::Join => "wsw-join/1",
             Self::Session => "wsw-session/1",
+            Self::Spare => "wsw-spare/1",
             Self::Blob => "wsw-blob/1",
             Self::Relay => "wsw-relay/1",
             Self::Logs => "wsw-logs/1",
@@ -95,6 +99,10 @@ impl Protocol {
             .find(|protocol| protocol.name().as_bytes() == alpn)
     }
 
+    pub(crate) const fn is_session(self) -> bool {
+        matches!(self, Self::Session | Self::Spare)
+    }
+
     /// Reports whether both sides accept streams.
     pub(crate) const fn is_mutual(self) -> bool {
         matches!(self, Self::Relay)
@@ -112,7 +120,7 @@ impl Protocol {
                 streams: 1,
                 window: 32 << 10,
             },
-            Self::Session => Limits {
+            Self::Session | Self::Spare => Limits {
                 streams: 1,
                 window: 1 << 20,
             },

@@ -61,7 +61,7 @@ pub(crate) fn accepting() -> TransportConfig {
 /// Settings of outgoing connections. The peer may not open streams until they are allowed.
 pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
     let (keep_alive, idle) = match protocol {
-        Protocol::Session => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
+        Protocol::Session | Protocol::Spare => (SESSION_KEEP_ALIVE_INTERVAL, SESSION_IDLE_TIMEOUT),
         Protocol::Volume | Protocol::Standby | Protocol::Build | Protocol::Api => {
             (KEEP_ALIVE_INTERVAL, PATIENT_IDLE_TIMEOUT)
         }
@@ -73,7 +73,7 @@ pub(crate) fn dialling(protocol: Protocol) -> TransportConfig {
         .max_idle_timeout(IdleTimeout::try_from(idle).ok())
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .receive_window(VarInt::from_u32(4 * BLOB_WINDOW));
-    if protocol == Protocol::Session {
+    if protocol.is_session() {
         // The leader acknowledges a heartbeat while it is awake, not with a timer of its own.
         let mut at_once = AckFrequencyConfig::default();
         at_once.ack_eliciting_threshold(VarInt::from_u32(0));

@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::member::Membership;
-use crate::seams::SessionStream;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use wsw_api::join::{JoinAnswer, JoinRequest};
@@ -44,6 +43,13 @@ impl Dialer for Refusing {
         })
     }
 
+    async fn wait_for_call(&self, manager: SocketAddr) -> Result<Box<dyn Call>, Error> {
+        if manager == addr(2) {
+            std::future::pending::<()>().await;
+        }
+        Err(self.first.clone())
+    }
+
     async fn request_certificate(
         &self,
         _: SocketAddr,
@@ -74,6 +80,16 @@ impl LocalWorker for IdleWorker {
 
 /// Returns the managers that a worker of a swarm of this size dials in so many seconds.
 async fn dialled(first: Error, nodes: usize, seconds: u64) -> Vec<SocketAddr> {
+    dialled_beside(&[], first, nodes, seconds).await
+}
+
+/// The same for one that is to keep spare connections. Only the second manager accepts them.
+async fn dialled_beside(
+    followers: &[u8],
+    first: Error,
+    nodes: usize,
+    seconds: u64,
+) -> Vec<SocketAddr> {
     let directory = tempfile::tempdir().unwrap();
     let paths = Paths {
         socket: directory.path().join("socket"),
@@ -92,14 +108,23 @@ async fn dialled(first: Error, nodes: usize, seconds: u64) -> Vec<SocketAddr> {
         incarnation: 0,
     };
     let record = Arc::new(Record::new(paths, membership));
-    record.learn(&Managers {
+    let mut managers = Managers {
         peers: Vec::new(),
         leader: None,
         role: NodeRole::Worker,
         incarnation: 0,
         trust: None,
         stretch: stretch(nodes),
-    });
+        spares: true,
+    };
+    record.learn(&managers);
+    managers
+        .peers
+        .extend(followers.iter().map(|host| wsw_api::session::ManagerPeer {
+            node: NodeId::from_bytes([*host; 16]),
+            addr: addr(*host).to_string(),
+        }));
+    record.learn_followers(&managers);
     let dialled = Arc::<Mutex<Vec<SocketAddr>>>::default();
     let link = Link::<AdaptiveRuntime> {
         node: NodeId::default(),
@@ -131,6 +156,21 @@ async fn a_crowded_leader_is_dialled_again_before_the_others() {
 async fn workers_of_a_large_swarm_dial_less_often() {
     let usual = dialled(Error::crowded(), 2_000, 60).await;
     assert_eq!(dialled(Error::crowded(), 10_000, 5 * 60).await, usual);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_manager_that_would_call_is_rarely_dialled() {
+    let counts = async |nodes| {
+        let all = dialled_beside(&[2, 3], Error::Lost(String::new()), nodes, 3_600).await;
+        [2, 3].map(|host| all.iter().filter(|it| **it == addr(host)).count())
+    };
+    let [with_spare, without] = counts(10_000).await;
+    assert!(
+        (without / 10..without / 5).contains(&with_spare),
+        "{with_spare} of {without}"
+    );
+    let [with_spare, without] = counts(200).await;
+    assert_eq!(with_spare, without);
 }
 
 fn addr(host: u8) -> SocketAddr {

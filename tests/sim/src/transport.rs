@@ -25,7 +25,7 @@ use wsw_manager::Origin;
 use wsw_manager::identity::ca;
 use wsw_manager::identity::token::Token;
 use wsw_net::{Error, Protocol};
-use wsw_node::seams::{Dialer, JoinDialer, SessionStream, Transport};
+use wsw_node::seams::{Call, Dialer, JoinDialer, SessionStream, Transport};
 
 /// Connections from one host.
 #[derive(Clone)]
@@ -116,6 +116,10 @@ impl Dialer for SimTransport {
             to_leader,
             from_leader,
         }))
+    }
+
+    async fn wait_for_call(&self, _: SocketAddr) -> Result<Box<dyn Call>, Error> {
+        panic!("a swarm of this size has no spare connections")
     }
 
     async fn request_certificate(

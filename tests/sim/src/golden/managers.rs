@@ -33,6 +33,7 @@ pub(super) fn managers() -> Vec<Form> {
         role: NodeRole::Worker,
         incarnation: 2,
         stretch: None,
+        spares: false,
         trust: Some(Trust {
             root: "PEM".into(),
             issuer: issuer(),
