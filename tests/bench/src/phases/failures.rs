@@ -16,7 +16,7 @@ use wsw_api::TaskId;
 
 /// Smallest number of managers that still elects a leader after one was killed.
 const MIN_MANAGERS: usize = 3;
-/// Longest wait for one write while there is no leader, and the pause before the next attempt.
+/// Wait for one of the first writes while there is no leader, and the pause before the next attempt.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(5);
 
@@ -118,7 +118,8 @@ async fn write(api: &mut Client) -> Result<()> {
         // The previous attempt may have been accepted without an answer.
         let network = json!({"Name": format!("after-{number}"), "Driver": "overlay"});
         let write = api.post::<Value>("/networks/create", &network);
-        if let Ok(Ok(_)) = tokio::time::timeout(WRITE_TIMEOUT, write).await {
+        let limit = WRITE_TIMEOUT.max(progress.elapsed() / 2);
+        if let Ok(Ok(_)) = tokio::time::timeout(limit, write).await {
             return Ok(());
         }
         number += 1;

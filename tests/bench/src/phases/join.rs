@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 
 /// Nodes of all processes that join at a time. Managers admit so many and ask others to try again.
 const JOINING: u32 = 64;
+/// Nodes that are awaited one by one before all are listed again.
+const SAMPLE: usize = 200;
 
 /// Starts the processes of all nodes and waits until every node is ready.
 pub async fn run(bench: &mut Bench, addresses: Addresses, directory: &Path) -> Result<()> {
@@ -123,6 +125,14 @@ pub async fn wait_ready(bench: &mut Bench, progress: &mut Progress, wanted: u64)
             return Ok(());
         }
         progress.note(ready, wanted)?;
+        // Lists of thousands of nodes would take much of the CPU time that their sessions need.
+        let is_awaited = |node: &Node| node.status.state == "unknown";
+        for node in nodes.iter().filter(|it| is_awaited(it)).take(SAMPLE) {
+            while is_awaited(&bench.api.get(&format!("/nodes/{}", node.id)).await?) {
+                progress.note(ready, wanted)?;
+                progress.pause().await;
+            }
+        }
         progress.pause().await;
     }
 }
