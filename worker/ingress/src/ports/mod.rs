@@ -43,6 +43,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Interval at which a port with ranges follows the addresses of the machine.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Rest after a pass over all ports, for each of them, so that one pass serves many changes. A node with
+/// few ports does not rest.
+const PORT_REST_PERIOD: Duration = Duration::from_micros(100);
+const MIN_REST_PERIOD: Duration = Duration::from_millis(10);
+const MAX_REST_PERIOD: Duration = Duration::from_millis(200);
+
 /// Running ingress; dropping it closes the ports.
 #[derive(Debug)]
 pub struct Ingress {
@@ -120,6 +126,10 @@ impl IngressLoop {
             let table = Arc::clone(&tables.borrow_and_update());
             let has_problem = self.reconcile(&table).await;
             self.report();
+            let rest = PORT_REST_PERIOD * u32::try_from(table.ports.len()).unwrap_or(u32::MAX);
+            if rest >= MIN_REST_PERIOD {
+                tokio::time::sleep(rest.min(MAX_REST_PERIOD)).await;
+            }
             let rerouted = OptionFuture::from(routes.as_mut().map(watch::Receiver::changed));
             let has_ranges = table.ports.values().any(|port| port.within.is_some());
             let is_over = tokio::select! {
