@@ -8,6 +8,7 @@ use oci_spec::runtime::{
     LinuxSeccomp, LinuxSeccompArg, LinuxSeccompArgBuilder, LinuxSeccompOperator, LinuxSyscall,
 };
 use serde::Deserialize;
+use std::sync::LazyLock;
 use wsw_api::confine::Seccomp;
 use wsw_api::runtime::{Error, Result};
 
@@ -97,16 +98,16 @@ pub(crate) fn profile(
     capabilities: &[&str],
     kernel: &str,
 ) -> Result<Option<LinuxSeccomp>> {
-    let text = match asked {
+    static PARSED: LazyLock<Result<Profile, String>> = LazyLock::new(|| parse(DEFAULT));
+    let parsed = match asked {
         Seccomp::Unconfined => return Ok(None),
-        Seccomp::Default => DEFAULT,
-        Seccomp::Custom(text) => text,
+        Seccomp::Default => &*PARSED,
+        Seccomp::Custom(text) => &parse(text),
     };
     // The default profile is covered by a test.
     let wrong =
         |why: String| Error::Invalid(format!("ContainerSpec.Privileges.Seccomp.Profile: {why}"));
-    let profile: Profile = wsw_gojson::from_str(text)
-        .map_err(|error| wrong(format!("decoding seccomp profile failed: {error}")))?;
+    let profile = parsed.as_ref().map_err(|why| wrong(why.clone()))?;
     // Error text of moby.
     if !profile.architectures.is_empty() && !profile.arch_map.is_empty() {
         let why = "both 'architectures' and 'archMap' are specified in the seccomp profile, use either 'architectures' or 'archMap'";
@@ -121,7 +122,7 @@ pub(crate) fn profile(
     }
     let (architecture, own) = own_architectures();
     let architectures = match asked {
-        Seccomp::Custom(_) => architectures(&profile, own),
+        Seccomp::Custom(_) => architectures(profile, own),
         _ => own.iter().map(|name| (*name).to_owned()).collect(),
     };
     let rules = profile
@@ -143,6 +144,10 @@ pub(crate) fn profile(
         .set_architectures(non_empty(architectures.collect::<Result<_>>()?))
         .set_flags(non_empty(flags.collect::<Result<_>>()?));
     Ok(Some(out))
+}
+
+fn parse(text: &str) -> Result<Profile, String> {
+    wsw_gojson::from_str(text).map_err(|error| format!("decoding seccomp profile failed: {error}"))
 }
 
 /// Architectures that a profile lists, or that its map has for this machine.
