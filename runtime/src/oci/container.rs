@@ -7,6 +7,7 @@
 use crate::clock::now;
 use crate::executor::{Exit, ProcessStart, RunState, TaskRequest};
 use crate::oci::bundle::{self, Record, resources};
+use crate::oci::host::hybrid_cgroups;
 use crate::oci::io::logs::Pump;
 use crate::oci::io::stdin::Reader;
 use crate::oci::network::removals::ExitedProcess;
@@ -223,15 +224,10 @@ impl Container {
             error_text::of_task
         };
         if !self.lock().created {
-            match shim
-                .create(create::request(
-                    &id,
-                    &bundle,
-                    record,
-                    oci.tools.options(&record.runtime),
-                ))
-                .await
-            {
+            let options = oci.tools.options(&record.runtime);
+            let create = Box::pin(shim.create(create::request(&id, &bundle, record, options)));
+            let created = hybrid_cgroups::creating(&oci.tools.oci_runtime.program, &bundle, create);
+            match (created.await).map_err(|e| Error::io("make a mount namespace for crun", &e))? {
                 Ok(pid) => {
                     create::score(pid, score);
                     oci.filters.learn(&oci.tools.states(), self.task);

@@ -1,11 +1,11 @@
 #!/bin/sh
-# Written by wsw. crun creates no container while both versions of cgroups have controllers, so it
-# sees version 1 alone. All other mounts keep their propagation.
-case " $* " in
-*" create "*)
-  # shellcheck disable=SC2016
-  exec unshare --mount --propagation unchanged sh -c '
-    mount -n --make-private /sys/fs/cgroup && umount -n -c /sys/fs/cgroup/unified && exec crun "$@"' crun "$@"
-  ;;
-esac
+# Written by wsw. crun creates no container while both versions of cgroups have controllers, so it does
+# that in a mount namespace with version 1 alone, which the bundle names.
+previous=
+for word; do
+  if [ "$previous" = --bundle ] && [ -L "$word/mount-namespace" ]; then
+    exec nsenter "--mount=$word/mount-namespace" crun "$@"
+  fi
+  previous=$word
+done
 exec crun "$@"

@@ -2,6 +2,7 @@
 //! daemon starts.
 
 pub(crate) mod apparmor;
+pub(crate) mod hybrid_cgroups;
 pub mod runtime_probe;
 pub(crate) mod runtime_select;
 pub(crate) mod tools;
@@ -34,7 +35,7 @@ pub(super) async fn find_tools(
         with_rro: with_rro && crate::kernel::has_recursive_read_only(),
     };
     let data_root = config.data_root.clone();
-    let wrapper = files::blocking(move || runtime_select::crun_wrapper(&data_root))
+    let wrapper = files::blocking(move || hybrid_cgroups::crun_wrapper(&data_root))
         .await
         .map_err(|error| error.to_string())?;
     let oci_runtime = runtime_select::choose(

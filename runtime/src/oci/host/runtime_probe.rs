@@ -8,7 +8,8 @@
 //! Invariant: a probe leaves no file, no process and no zombie.
 //! Never: runs a process in the container.
 
-use rustix::process::{WaitOptions, getpid, set_child_subreaper, wait};
+use super::hybrid_cgroups;
+use rustix::process::{DumpableBehavior, WaitOptions, getpid, set_child_subreaper, wait};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
@@ -88,7 +89,11 @@ pub fn main(words: &[String]) -> ExitCode {
     else {
         return ExitCode::FAILURE;
     };
-    let made = set_child_subreaper(Some(getpid())).map_err(|error| error.to_string());
+    // Like the daemon, whose descriptors the wrapper of crun has to open.
+    let hidden = rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable);
+    let made = hidden
+        .and(set_child_subreaper(Some(getpid())))
+        .map_err(|error| error.to_string());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -153,13 +158,10 @@ pub(crate) async fn probe(
     std::fs::write(directory.join("config.json"), config.to_string()).map_err(failed)?;
     let id = format!("probe{}", std::process::id());
     let begin = Instant::now();
-    let made = run(
-        directory,
-        program,
-        path,
-        &["create", "--bundle", &directory.to_string_lossy(), &id],
-    )
-    .await;
+    let words = ["create", "--bundle", &directory.to_string_lossy(), &id];
+    let create = run(directory, program, path, &words);
+    let made = hybrid_cgroups::creating(program, directory, create).await;
+    let made = made.map_err(failed).flatten();
     let took = begin.elapsed();
     let gone = run(directory, program, path, &["delete", "--force", &id]).await;
     let removed = files::remove_tree(directory).map_err(failed);

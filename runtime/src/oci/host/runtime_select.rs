@@ -15,15 +15,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 use std::time::Duration;
-use wsw_archive::{AtomicFile, Durability, files};
+use wsw_archive::files;
 use wsw_shim_common::search_path;
 
 /// Candidates, the best first.
 const PROGRAMS: [&str; 2] = ["crun", "runc"];
-/// Controllers of cgroups version 2 on a host that has version 1, too.
-const HYBRID_CONTROLLERS: &str = "/sys/fs/cgroup/unified/cgroup.controllers";
-/// A script, because shims call it for as long as their containers run, whatever replaces wsw's binary.
-const CRUN_WRAPPER: &str = include_str!("crun.sh");
 const MAX_CHOICE: u64 = 64 << 10;
 const CHOICE: &str = "runtime.json";
 /// containerd's type name of a shim's options.
@@ -69,27 +65,6 @@ impl OciRuntime {
         drop(stream);
         Some((OPTIONS.to_owned(), encoded))
     }
-}
-
-/// Writes the program that stands for crun on a host with hybrid cgroups; none on other hosts. It
-/// is in the data root, because `/run` is often mounted with `noexec`.
-pub(crate) fn crun_wrapper(data_root: &Path) -> Option<PathBuf> {
-    if std::fs::read_to_string(HYBRID_CONTROLLERS)
-        .ok()?
-        .trim()
-        .is_empty()
-    {
-        return None;
-    }
-    let path = data_root.join("crun");
-    if std::fs::read_to_string(&path).is_ok_and(|text| text == CRUN_WRAPPER) {
-        return Some(path);
-    }
-    AtomicFile::create(data_root.join("crun.new"), 0o700)
-        .and_then(|file| file.write_to(&path, CRUN_WRAPPER.as_bytes(), Durability::None))
-        .inspect_err(|error| tracing::warn!(%error, "cannot write the wrapper of crun"))
-        .ok()?;
-    Some(path)
 }
 
 /// Reads the output of `--version`, such as `runc version 1.1.5`.
