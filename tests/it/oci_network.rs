@@ -368,3 +368,17 @@ fn shims_of_killed(node: &Node) -> Vec<i32> {
         .filter(is_shim)
         .collect()
 }
+
+#[test]
+fn bridge_without_ipv6_gives_no_link_local_address() {
+    require!(Root);
+    let node = node_with_image();
+    let image = crate::harness::containers::INFINITE;
+    let shown = node
+        .line(&format!("run --rm {image} ip address show eth0"))
+        .ok();
+    assert!(
+        shown.contains("inet ") && !shown.contains("inet6"),
+        "{shown}"
+    );
+}

@@ -183,6 +183,10 @@ pub(super) fn configure(
     }
     if let Some(six) = network.ipv6_interface(member.ipv6) {
         inside.add_address6(index, six.address, six.prefix)?;
+    } else if network.is_bridge() {
+        // As in Docker. The bridge would copy its announcements to all other containers. This fails
+        // where the interface has no IPv6 at all.
+        let _ = inside.omit_link_local(index);
     }
     inside.up(index)?;
     Ok(index)

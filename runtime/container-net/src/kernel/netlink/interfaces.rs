@@ -4,8 +4,8 @@ use super::{ACK, DUMP, HEADER, Message, Socket, attributes, encode};
 use netlink_packet_core::{Emitable, NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::link::LinkAttribute::{self, Address, Controller, IfName, Mtu, NetNsFd};
 use netlink_packet_route::link::{
-    InfoBridgePort, InfoData, InfoKind, InfoMacVlan, InfoPortData, InfoVeth, InfoVlan, InfoVxlan,
-    LinkFlags, LinkHeader, LinkInfo, LinkMessage,
+    AfSpecInet6, AfSpecUnspec, In6AddrGenMode, InfoBridgePort, InfoData, InfoKind, InfoMacVlan,
+    InfoPortData, InfoVeth, InfoVlan, InfoVxlan, LinkFlags, LinkHeader, LinkInfo, LinkMessage,
 };
 use rustix::io::Errno;
 use std::io;
@@ -177,6 +177,12 @@ impl Socket {
 
     pub(crate) fn up(&self, index: u32) -> io::Result<()> {
         self.change(&up(indexed(index, [])))
+    }
+
+    /// Keeps an interface that is still down from getting a link-local IPv6 address.
+    pub(crate) fn omit_link_local(&self, index: u32) -> io::Result<()> {
+        let mode = AfSpecUnspec::Inet6(vec![AfSpecInet6::AddrGenMode(In6AddrGenMode::None)]);
+        self.change(&indexed(index, [LinkAttribute::AfSpecUnspec(vec![mode])]))
     }
 
     /// Keeps a port of a bridge from exchanging frames with its other isolated ports.
