@@ -113,25 +113,26 @@ impl Driver {
             run.driver.controller.serve();
         }
         run.drive().await;
-        run.clean_up().await;
+        Box::pin(run.clean_up()).await;
         task
     }
 }
 
 impl Run {
+    /// The futures of the steps are boxed, so that thousands of waiting tasks do not keep room for them.
     async fn drive(&mut self) {
         let mut event = Event::Recheck;
         loop {
             self.read_target();
             event = match step(&self.facts, event) {
                 Action::Enter(state, message) => self.enter(state, message),
-                Action::Prepare => self.prepare().await,
-                Action::Start => self.start().await,
-                Action::Shutdown => self.stop(Stop::Requested, self.driver.grace).await,
-                Action::Terminate => self.stop(Stop::Killed, KILL_RETRY_INTERVAL).await,
+                Action::Prepare => Box::pin(self.prepare()).await,
+                Action::Start => Box::pin(self.start()).await,
+                Action::Shutdown => Box::pin(self.stop(Stop::Requested, self.driver.grace)).await,
+                Action::Terminate => Box::pin(self.stop(Stop::Killed, KILL_RETRY_INTERVAL)).await,
                 Action::Retry => self.pause().await,
                 Action::Wait => self.wait().await,
-                Action::End(state, message) => return self.end(state, message).await,
+                Action::End(state, message) => return Box::pin(self.end(state, message)).await,
             };
         }
     }

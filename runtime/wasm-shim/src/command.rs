@@ -44,7 +44,7 @@ pub async fn run(task: Arc<Task>, program: Arc<Program>) {
         },
     };
     drop(program);
-    task.finish(with_reason(report, &task)).await;
+    Box::pin(task.finish(with_reason(report, &task))).await;
 }
 
 /// Adds a reason to an exit code that has none: a limit that the guest reached may be the cause.
@@ -78,7 +78,8 @@ fn stopped(stop: Stop) -> ExitReport {
     }
 }
 
-/// Creates the guest's store and the future that instantiates and runs it.
+/// Creates the guest's store and the future that instantiates and runs it. The instantiation is
+/// boxed, because its state is larger than that of the running guest.
 fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
     let (ticker, cpu) = (program.engines().ticker().clone(), task.cpu.clone());
     let sink = task.sink.clone();
@@ -93,8 +94,7 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
             store.limiter(|guest| &mut guest.limiter);
             interrupt_by_epochs(&mut store);
             let run = async move {
-                let instance = pre
-                    .instantiate_async(&mut store)
+                let instance = Box::pin(pre.instantiate_async(&mut store))
                     .await
                     .map_err(GuestFailure::Instantiate)?;
                 let start = instance
@@ -113,8 +113,7 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
             let pre = pre.clone();
             let mut store = component_store(pre.engine(), task, 0, None);
             let run = async move {
-                let command = pre
-                    .instantiate_async(&mut store)
+                let command = Box::pin(pre.instantiate_async(&mut store))
                     .await
                     .map_err(GuestFailure::Instantiate)?;
                 command
@@ -131,8 +130,7 @@ fn guest(task: &Arc<Task>, program: &Program) -> Result<Guest, ExitReport> {
             let pre = pre.clone();
             let mut store = component_store(pre.engine(), task, 0, None);
             let run = async move {
-                let command = pre
-                    .instantiate_async(&mut store)
+                let command = Box::pin(pre.instantiate_async(&mut store))
                     .await
                     .map_err(GuestFailure::Instantiate)?;
                 let result = store.run_concurrent(async |calls: &Accessor<ComponentGuest>| {
