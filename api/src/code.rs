@@ -5,6 +5,41 @@
 
 use crate::shim::Kind;
 use serde::{Deserialize, Serialize};
+use std::path::{Path, PathBuf};
+
+/// What follows the digest in the name of a file with baseline code.
+const BASELINE_MARK: &str = "-baseline-";
+
+/// Quality of compiled code. Nodes exchange only optimized code.
+///
+/// The daemon removes a file with baseline code once the optimized one is complete. That tells shims to change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tier {
+    /// Made in a fraction of the time, and slower.
+    Baseline,
+    Optimized,
+}
+
+impl Tier {
+    /// Returns the tier of a file in the cache.
+    pub fn of(code: &Path) -> Self {
+        if Self::Optimized.path(code) == code {
+            Self::Optimized
+        } else {
+            Self::Baseline
+        }
+    }
+
+    /// Returns the path of the same code in this tier.
+    pub fn path(self, code: &Path) -> PathBuf {
+        let name = code.file_name().unwrap_or_default().to_string_lossy();
+        let optimized = name.replace(BASELINE_MARK, "-");
+        code.with_file_name(match self {
+            Self::Baseline => optimized.replacen('-', BASELINE_MARK, 1),
+            Self::Optimized => optimized,
+        })
+    }
+}
 
 /// CPU that code is compiled for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -54,6 +89,16 @@ pub struct CodeOffer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_name_of_a_file_has_its_tier() {
+        let optimized = Path::new("/a-baseline-b/ab-cd.cwasm");
+        let baseline = Tier::Baseline.path(optimized);
+        assert_eq!(baseline, Path::new("/a-baseline-b/ab-baseline-cd.cwasm"));
+        assert_eq!(Tier::of(optimized), Tier::Optimized);
+        assert_eq!(Tier::of(&baseline), Tier::Baseline);
+        assert_eq!(Tier::Optimized.path(&baseline), optimized);
+    }
 
     #[test]
     fn names_a_target_by_its_architecture() {

@@ -5,6 +5,7 @@
 //! compiled/<module>-<engine>.cwasm            code for this node
 //! compiled/<module>-<other>-<engine>.cwasm    code for another engine, made by this one
 //! compiled/<stencil>-stencil-…              the same for a stencil, which several modules share
+//! compiled/<digest>-baseline-…              baseline code, until the same file without that word exists
 //! compiled/<name of the code>.sha256          its checksum
 //! ```
 //! After an update, code of the previous engine stays while shims of that engine run: a shim of an
@@ -32,7 +33,7 @@ use std::time::{Duration, SystemTime};
 use tokio::io::AsyncReadExt;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use wsw_api::Time;
-use wsw_api::code::{CodeRequest, Engine};
+use wsw_api::code::{CodeRequest, Engine, Tier};
 use wsw_api::image::Code;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{CompileReport, Description, Kind};
@@ -82,22 +83,13 @@ pub(crate) struct Compiler {
     suffix: String,
     is_eager: bool,
     slots: Semaphore,
-    /// Held while a stencil is compiled, so that a second module with it waits for the result.
-    stencils: tokio::sync::Mutex<()>,
+    /// Held while a stencil is compiled, so that a second module with it waits for the result. By tier.
+    stencils: [tokio::sync::Mutex<()>; 2],
     verified: Arc<checksums::Verified>,
 }
 
 /// File that is removed unless it was renamed.
 struct UnfinishedFile(PathBuf);
-
-impl UnfinishedFile {
-    async fn publish(self, code: PathBuf) -> Result<()> {
-        let from = self.0.clone();
-        files::blocking(move || checksums::publish(&from, &code))
-            .await?
-            .map_err(|e| Error::io("keep compiled code", &e))
-    }
-}
 
 impl Drop for UnfinishedFile {
     fn drop(&mut self) {
@@ -173,7 +165,7 @@ impl Compiler {
             is_eager: engine.compiles && memory() >= ENOUGH_MEMORY,
             engine,
             slots: Semaphore::new(AT_ONCE),
-            stencils: tokio::sync::Mutex::default(),
+            stencils: Default::default(),
             verified: Arc::default(),
         };
         this.sweep(|name| {
@@ -213,8 +205,9 @@ impl Compiler {
         target: PathBuf,
         module: &Path,
         arguments: &[String],
+        lowest: Tier,
     ) -> Result<Description> {
-        match Box::pin(self.make_by_stencil(&target, module, arguments)).await {
+        match Box::pin(self.make_by_stencil(&target, module, arguments, lowest)).await {
             Ok(Some(described)) => return Ok(described),
             Ok(None) => {}
             // What is wrong with the module itself shows again.
@@ -231,7 +224,14 @@ impl Compiler {
     ) -> Result<Description> {
         let (temp, output) = self.new_file()?;
         let described = self.run(module, output.into(), arguments).await?;
-        temp.publish(target).await.map(|()| described)
+        self.keep(temp, target).await.map(|()| described)
+    }
+
+    async fn keep(&self, file: UnfinishedFile, code: PathBuf) -> Result<()> {
+        let (verified, from) = (self.verified.clone(), file.0.clone());
+        files::blocking(move || verified.publish(&from, &code))
+            .await?
+            .map_err(|e| Error::io("keep compiled code", &e))
     }
 
     fn new_file(&self) -> Result<(UnfinishedFile, File)> {
@@ -333,9 +333,9 @@ impl Compile for Compiler {
         self.run(module, Stdio::null(), &arguments).await
     }
 
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Description> {
+    async fn compile(&self, digest: &str, module: &Path, lowest: Tier) -> Result<Description> {
         let _slot = self.slot().await?;
-        self.make(self.artifact(digest), module, &[]).await
+        self.make(self.artifact(digest), module, &[], lowest).await
     }
 
     async fn compile_for(&self, request: &CodeRequest, module: &Path) -> Result<Kind> {
@@ -352,7 +352,7 @@ impl Compile for Compiler {
             .try_acquire()
             .map_err(|_| Error::Waiting("waiting for other compilations".into()))?;
         let target = self.artifact_for(request);
-        let made = self.make(target, module, &arguments).await;
+        let made = self.make(target, module, &arguments, Tier::Optimized).await;
         // The compiler refuses an engine in the same way as a module.
         if let Err(Error::Invalid(why)) = &made
             && !self.supports(&arguments).await?
@@ -389,7 +389,7 @@ impl Compile for Compiler {
     }
 
     fn publish(&self, file: &Path, code: &Path) -> std::io::Result<()> {
-        checksums::publish(file, code)
+        self.verified.publish(file, code)
     }
 
     fn forget(&self, digest: &str) {

@@ -115,3 +115,39 @@ fn programs_of_one_interpreter_share_its_compilation() {
         node.restart();
     }
 }
+
+#[cfg(target_arch = "x86_64")]
+#[test]
+fn first_server_of_an_interpreter_begins_with_baseline_code() {
+    const HEADER: usize = 8;
+    let (mut node, port) = (Node::start(), free_tcp_port());
+    let data = "x".repeat(2 << 20);
+    let unused = format!(r#"(component (core module (memory 33) (data (i32.const 0) "{data}")))"#);
+    let mut bytes = std::fs::read(guest("hello_http")).unwrap();
+    bytes.extend(&wat::parse_str(unused).unwrap()[HEADER..]);
+    let file = node.directory().join("app.wasm");
+    std::fs::write(&file, bytes).unwrap();
+    let cache = node.data_root().join("images/compiled");
+    // For the component and for its stencil.
+    let are_baseline = || {
+        let entries = std::fs::read_dir(&cache).unwrap().flatten();
+        let names = entries.map(|it| it.file_name().into_string().unwrap());
+        let code = names.filter(|it| it.ends_with(".cwasm"));
+        Vec::from_iter(code.map(|it| it.contains("-baseline-")))
+    };
+    node.line(&format!(
+        "create --name web -p {port}:80 {}",
+        file.display()
+    ))
+    .ok();
+    assert_eq!(are_baseline(), [true, true]);
+    node.line("start web").ok();
+    let hello = until("the first answer", || get(port, "/")).body;
+    node.kill();
+    node.restart();
+    until("optimized code", || match are_baseline()[..] {
+        [false, false] => Ok(()),
+        ref other => Err(format!("{other:?}")),
+    });
+    assert_eq!(until("an answer", || get(port, "/")).body, hello);
+}

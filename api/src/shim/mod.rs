@@ -35,7 +35,7 @@ pub use reports::{CompileReport, Description, ExitReport, Kind};
 pub use sandbox::{Confinement, Network};
 
 /// Version of this contract. A handover contains the shim's version.
-pub const CONTRACT: u32 = 7;
+pub const CONTRACT: u32 = 8;
 /// Oldest version whose shims understand today's handovers: they ignore the fields that they do not
 /// know.
 pub const OLDEST_HANDOVER: u32 = 2;

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use std::path::{Path, PathBuf};
-use wsw_api::code::{CodeRequest, Engine};
+use wsw_api::code::{CodeRequest, Engine, Tier};
 use wsw_api::image::Code;
 use wsw_api::runtime::Result;
 use wsw_api::shim::{Description, Kind};
@@ -20,13 +20,13 @@ pub trait Compile: Send + Sync + 'static {
     fn is_eager(&self) -> bool;
     /// Determines the kind of a module by its exports. Needs no code generator.
     async fn describe(&self, module: &Path) -> Result<Description>;
-    /// Compiles a module for this node.
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Description>;
+    /// Compiles a module for this node. The code has the `lowest` tier only if that saves much time.
+    async fn compile(&self, digest: &str, module: &Path, lowest: Tier) -> Result<Description>;
     /// Compiles a module for the engine of another node. The errors mean: `Invalid` that the module
     /// does not compile, `Unsupported` that this node has no compiler for that engine, `Waiting`
     /// that all compilers are busy.
     async fn compile_for(&self, request: &CodeRequest, module: &Path) -> Result<Kind>;
-    /// Path of a module's code for this node, which may not exist.
+    /// Path of a module's optimized code for this node, which may not exist.
     fn artifact(&self, digest: &str) -> PathBuf;
     /// Path of the requested code, which may not exist.
     fn artifact_for(&self, request: &CodeRequest) -> PathBuf;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use wsw_api::code::{CodeRequest, CodeTarget, Engine};
+use wsw_api::code::{CodeRequest, CodeTarget, Engine, Tier};
 use wsw_api::image::Code;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{Description, Kind};
@@ -98,7 +98,7 @@ impl Compile for FakeCompiler {
         }
         Ok(Kind::Command.into())
     }
-    async fn compile(&self, digest: &str, module: &Path) -> Result<Description> {
+    async fn compile(&self, digest: &str, module: &Path, _: Tier) -> Result<Description> {
         assert!(self.engine.compiles, "this node has no compiler");
         if self.stalls.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;

@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
+use wsw_api::code::Tier;
 use wsw_archive::files;
 use wsw_images::copy_hashed;
 
@@ -38,12 +39,6 @@ pub(super) fn digest(code: &Path) -> io::Result<String> {
     Ok(copy_hashed(&mut File::open(code)?, &mut io::sink())?.0)
 }
 
-/// Moves complete code to its path in the cache, with its checksum.
-pub(super) fn publish(file: &Path, code: &Path) -> io::Result<()> {
-    files::write_synced(&checksum_file(code), digest(file)?.as_bytes(), 0o444)?;
-    files::publish(file, code, 0o444)
-}
-
 /// Files that matched their checksums.
 #[derive(Default)]
 pub(super) struct Verified(Mutex<BTreeMap<PathBuf, (Version, Instant)>>);
@@ -53,6 +48,21 @@ impl Verified {
         let mut known = self.0.lock();
         known.retain(|_, (_, at)| at.elapsed() < VERIFICATION_TTL);
         known
+    }
+
+    /// Moves complete code to its path in the cache, with its checksum. It replaces baseline code.
+    pub(super) fn publish(&self, file: &Path, code: &Path) -> io::Result<()> {
+        files::write_synced(&checksum_file(code), digest(file)?.as_bytes(), 0o444)?;
+        files::publish(file, code, 0o444)?;
+        if let Some(found) = version(code) {
+            self.lock().insert(code.to_owned(), (found, Instant::now()));
+        }
+        let baseline = Tier::Baseline.path(code);
+        if baseline != code {
+            files::remove(&baseline)?;
+            files::remove(&checksum_file(&baseline))?;
+        }
+        Ok(())
     }
 
     /// Returns true if the code exists and matches its checksum.

@@ -52,7 +52,9 @@ async fn caches_code_per_engine() {
         r#"test "$1 $2 $3" = "wasm-compile --memory 2147483648" || exit 9; test -z "$HOME" || exit 8; cat; echo '{"ok":{"kind":"command"}}' >&2"#,
     );
     assert_eq!(
-        compiler.compile("sha256:ab", &module).await,
+        compiler
+            .compile("sha256:ab", &module, Tier::Optimized)
+            .await,
         Ok(Kind::Command.into())
     );
     let artifact = compiler.artifact("sha256:ab");
@@ -76,7 +78,9 @@ async fn caches_code_per_engine() {
 #[tokio::test]
 async fn removes_checksums_without_code() {
     let (dir, old, module) = fixture(r#"cat; echo '{"ok":{"kind":"http"}}' >&2"#);
-    old.compile("sha256:ab", &module).await.unwrap();
+    old.compile("sha256:ab", &module, Tier::Optimized)
+        .await
+        .unwrap();
     std::fs::remove_file(old.artifact("sha256:ab")).unwrap();
     let cache = dir.path().join("compiled");
     let count = || std::fs::read_dir(&cache).unwrap().count();
@@ -89,7 +93,9 @@ async fn removes_checksums_without_code() {
 #[tokio::test]
 async fn keeps_code_of_running_shims_after_an_update() {
     let (dir, old, module) = fixture(r#"cat; echo '{"ok":{"kind":"http"}}' >&2"#);
-    old.compile("sha256:ab", &module).await.unwrap();
+    old.compile("sha256:ab", &module, Tier::Optimized)
+        .await
+        .unwrap();
     let loaded = old.artifact("sha256:ab");
     let update = |running: &[&str]| {
         let directory = dir.path().join("compiled");
@@ -117,7 +123,9 @@ async fn failed_compilation_reports_the_compilers_text() {
         r#"echo noise >&2; echo '{"err":{"message":"import wasi:nn is not served"}}' >&2; exit 1"#,
     );
     assert_eq!(
-        compiler.compile("sha256:ab", &module).await,
+        compiler
+            .compile("sha256:ab", &module, Tier::Optimized)
+            .await,
         Err(Error::Invalid("import wasi:nn is not served".into()))
     );
     assert_eq!(
@@ -140,7 +148,7 @@ fn shortens_long_reasons() {
 async fn reports_the_status_of_a_killed_compiler() {
     let (_dir, compiler, module) = fixture("kill -9 $$");
     let error = compiler
-        .compile("sha256:ab", &module)
+        .compile("sha256:ab", &module, Tier::Optimized)
         .await
         .unwrap_err()
         .to_string();

@@ -119,10 +119,11 @@ impl TaskController {
         if lease.is_some() {
             wasm.image_uses.begin(record.task, &record.image);
         }
-        let modules = image.iter().flat_map(Image::modules);
-        let code = modules
-            .map(|module| wasm.images.hold_code(module))
-            .collect();
+        let mut code = Vec::new();
+        for module in image.iter().flat_map(Image::modules) {
+            code.push(wasm.images.hold_code(module));
+            wasm.images.optimize(module);
+        }
         let state = State {
             request: None,
             image: None,
@@ -383,7 +384,7 @@ impl Controller for TaskController {
         if let Some(exit) = &self.lock().exit {
             return Ok(exit.clone());
         }
-        self.handle_exit(&*self.wasm()?, &shim, answer).await
+        Box::pin(self.handle_exit(&*self.wasm()?, &shim, answer)).await
     }
 
     async fn drain(&self, grace: Duration) {

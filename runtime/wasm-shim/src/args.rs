@@ -4,7 +4,7 @@
 //! abbreviation.
 
 use std::path::PathBuf;
-use wsw_api::code::CodeTarget;
+use wsw_api::code::{CodeTarget, Tier};
 use wsw_api::shim::{DEFAULT_CAPACITY, Network};
 
 /// Largest accepted capacity: ids and pool sizes have 32 bits, and a larger number would never fit
@@ -50,6 +50,7 @@ pub struct CompileArgs {
     /// Key of the engine that will load the code.
     pub engine: Option<String>,
     pub step: Step,
+    pub tier: Tier,
 }
 
 /// What `wasm-compile` does with its module.
@@ -139,13 +140,14 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
 /// Reads the arguments of `wasm-compile`.
 pub fn compile(args: &[String]) -> Result<CompileArgs, Error> {
     let (mut memory, mut triple, mut features, mut engine) = (None, None, None, None);
-    let mut step = Step::Compile;
+    let (mut step, mut tier) = (Step::Compile, Tier::Optimized);
     each(args, |name, value| {
         match name {
             "--memory" => memory = Some(value.parse().ok().filter(|n| *n > 0)?),
             "--target" => triple = Some(value.to_owned()),
             "--features" => features = Some(cpu_features(value)?),
             "--engine" => engine = Some(value.to_owned()),
+            "--tier" => tier = (value == "baseline").then_some(Tier::Baseline)?,
             "--describe" | "--stencil" => {
                 step = match (name, value) {
                     ("--describe", "false") => step,
@@ -170,6 +172,7 @@ pub fn compile(args: &[String]) -> Result<CompileArgs, Error> {
         }),
         engine,
         step,
+        tier,
     })
 }
 
@@ -235,7 +238,8 @@ mod tests {
                 memory: 5,
                 target: None,
                 engine: None,
-                step: Step::Compile
+                step: Step::Compile,
+                tier: Tier::Optimized,
             }
         );
     }

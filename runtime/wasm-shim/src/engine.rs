@@ -3,16 +3,17 @@
 //! One engine has a pool of prepared slots for requests, whose instances exist for milliseconds.
 //! The other allocates on demand: for commands, which may run for months and would cost more in a
 //! slot, and for guests that do not fit a slot. 32-bit machines have too little address space for a
-//! pool.
+//! pool. Baseline code has another calling convention, and so a third engine, without a pool.
 //!
-//! Invariant: both have the configuration of `target`, so they load the same artefacts.
+//! Invariant: all have the configuration of `target`, so the first two load the same artefacts.
 
 use crate::{
-    target::{INTERPRETS, MEMORY_RESERVATION, host_config},
+    target::{INTERPRETS, MEMORY_RESERVATION, host_config, of_tier},
     ticker::Ticker,
 };
 use std::sync::{Arc, OnceLock};
 use wasmtime::{Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig};
+use wsw_api::code::Tier;
 
 /// Slots of the pool, which is the number of concurrent requests served from it. A slot costs 2
 /// memory maps and about 2 KiB; further requests are served on demand.
@@ -41,6 +42,7 @@ const POOL_GC_HEAPS: u32 = 16;
 pub struct Engines {
     pool: Option<Engine>,
     on_demand: OnceLock<Engine>,
+    baseline: OnceLock<Engine>,
     ticker: Arc<Ticker>,
 }
 
@@ -59,6 +61,7 @@ impl Engines {
         Self {
             pool,
             on_demand: OnceLock::new(),
+            baseline: OnceLock::new(),
             ticker,
         }
     }
@@ -68,13 +71,17 @@ impl Engines {
         self.pool.as_ref()
     }
 
-    /// Returns the engine without a pool, created on first use.
-    pub fn on_demand(&self) -> wasmtime::Result<&Engine> {
-        if let Some(engine) = self.on_demand.get() {
+    /// Returns an engine without a pool, created on first use.
+    pub fn on_demand(&self, tier: Tier) -> wasmtime::Result<&Engine> {
+        let kept = match tier {
+            Tier::Baseline => &self.baseline,
+            Tier::Optimized => &self.on_demand,
+        };
+        if let Some(engine) = kept.get() {
             return Ok(engine);
         }
-        let engine = Engine::new(&host_config())?;
-        Ok(self.on_demand.get_or_init(|| {
+        let engine = Engine::new(of_tier(&mut host_config(), tier)?)?;
+        Ok(kept.get_or_init(|| {
             self.ticker.add(&engine);
             engine
         }))
@@ -128,12 +135,16 @@ mod tests {
         let module = wat::parse_str(r#"(module (memory 1) (func (export "_start")))"#).unwrap();
         let artefact = compiler.precompile_module(&module).unwrap();
         assert_eq!(engines.pool().is_some(), !INTERPRETS);
-        for engine in engines.pool().into_iter().chain(engines.on_demand().ok()) {
+        for engine in engines
+            .pool()
+            .into_iter()
+            .chain(engines.on_demand(Tier::Optimized).ok())
+        {
             // SAFETY: the bytes come from the compiler above.
             #[allow(unsafe_code)]
             let module = unsafe { wasmtime::Module::deserialize(engine, &artefact) };
             assert!(module.is_ok(), "{:?}", module.err());
         }
-        assert!(engines.on_demand().is_ok());
+        assert!(engines.on_demand(Tier::Optimized).is_ok());
     }
 }

@@ -22,9 +22,13 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 use wasmtime::{Engine, Module, component::Component};
-use wsw_api::shim::Kind;
+use wsw_api::{code::Tier, shim::Kind};
+
+/// Interval at which a server on baseline code looks for optimized code.
+const TIER_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reason why a program could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -66,11 +70,17 @@ impl Artefact {
     fn open(path: PathBuf) -> Result<Self, Error> {
         match File::open(&path) {
             Ok(file) => Ok(Self { path, file }),
+            // The daemon may have replaced it since it named it.
+            Err(_) if Tier::of(&path) == Tier::Baseline => Self::open(Tier::Optimized.path(&path)),
             Err(source) => Err(Error::Read {
                 path: path.display().to_string(),
                 source,
             }),
         }
+    }
+
+    fn tier(&self) -> Tier {
+        Tier::of(&self.path)
     }
 
     /// Returns true when the path names another file by now: the daemon replaces damaged code.
@@ -92,7 +102,7 @@ impl Program {
         let artefact = Artefact::open(path)?;
         // Instances of commands may run for a long time; the pool is reserved for requests.
         let pool = match engines.pool() {
-            Some(engine) if kind == Kind::Http => {
+            Some(engine) if kind == Kind::Http && artefact.tier() == Tier::Optimized => {
                 let linked = link(engine, &artefact, kind);
                 // A guest that does not fit a slot is served on demand; any other error occurs
                 // there again.
@@ -129,7 +139,8 @@ impl Program {
         if let Some(linked) = self.on_demand.get() {
             return Ok(linked);
         }
-        let engine = self.engines.on_demand().map_err(|error| Error::Load {
+        let engine = self.engines.on_demand(self.artefact.tier());
+        let engine = engine.map_err(|error| Error::Load {
             path: self.artefact.path.display().to_string(),
             text: format!("{error:#}"),
         })?;
@@ -256,6 +267,19 @@ impl Programs {
         loaded.insert(path.to_owned(), Arc::downgrade(&program));
         Ok(program)
     }
+
+    /// Waits for the optimized form of a program, which may be the program itself.
+    pub async fn optimized(&self, program: Arc<Program>) -> Result<Arc<Program>, Error> {
+        if program.artefact.tier() == Tier::Optimized {
+            return Ok(program);
+        }
+        let baseline = &program.artefact.path;
+        while baseline.exists() {
+            tokio::time::sleep(TIER_INTERVAL).await;
+        }
+        self.get(&Tier::Optimized.path(baseline), program.kind)
+            .await
+    }
 }
 
 #[cfg(test)]
@@ -269,12 +293,16 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("m.cwasm");
         let wasm = wat::parse_str(r#"(module (func (export "_start")))"#).unwrap();
-        let compiler = Compiler::new(&own_target()).unwrap();
+        let compiler = Compiler::new(&own_target(), Tier::Optimized).unwrap();
         std::fs::write(&path, compiler.compile(&wasm).unwrap().1).unwrap();
         let artefact = Artefact::open(path.clone()).unwrap();
         std::fs::remove_file(&path).unwrap();
         let engines = Engines::new(Ticker::new());
-        let linked = link(engines.on_demand().unwrap(), &artefact, Kind::Module);
+        let linked = link(
+            engines.on_demand(Tier::Optimized).unwrap(),
+            &artefact,
+            Kind::Module,
+        );
         assert!(linked.is_ok());
     }
 }

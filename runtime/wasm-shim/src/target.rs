@@ -10,7 +10,7 @@
 
 use sha2::{Digest, Sha256};
 use wasmtime::Config;
-use wsw_api::code::{CodeTarget, Engine};
+use wsw_api::code::{CodeTarget, Engine, Tier};
 
 /// Exact version of wasmtime, as pinned by the workspace; a test compares the two.
 const WASMTIME_VERSION: &str = "48.0.8";
@@ -128,6 +128,18 @@ pub fn compiler_config(target: &CodeTarget) -> wasmtime::Result<Config> {
         unsafe { config.cranelift_flag_enable(feature) };
     }
     Ok(config)
+}
+
+/// Adapts a configuration to the code of a tier. wasmtime gives its baseline compiler its highest level of
+/// support only on x86_64.
+pub fn of_tier(config: &mut Config, tier: Tier) -> wasmtime::Result<&Config> {
+    match tier {
+        Tier::Optimized => Ok(config),
+        #[cfg(all(feature = "compiler", target_arch = "x86_64"))]
+        Tier::Baseline => Ok(config.strategy(wasmtime::Strategy::Winch)),
+        #[cfg(not(all(feature = "compiler", target_arch = "x86_64")))]
+        Tier::Baseline => wasmtime::bail!("this binary has no baseline compiler"),
+    }
 }
 
 fn config(target: &CodeTarget) -> Config {

@@ -80,7 +80,7 @@ pub struct Tasks {
     capacity: usize,
     /// Number of tasks that have not exited.
     running: Arc<AtomicUsize>,
-    programs: Programs,
+    programs: Arc<Programs>,
     logs: Arc<Logs>,
     services: Arc<Services>,
     net: Arc<net::Shared>,
@@ -104,7 +104,7 @@ impl Tasks {
             table: Mutex::default(),
             capacity,
             running: Arc::default(),
-            programs,
+            programs: Arc::new(programs),
             logs,
             services,
             net,
@@ -256,6 +256,7 @@ impl Tasks {
                 let (replica, (ready, is_ready)) =
                     (Replica::new(task, programs), oneshot::channel());
                 let services = self.services.clone();
+                tokio::spawn(replica.clone().optimize(self.programs.clone()));
                 // Runs in a separate tokio task, so that the start completes even if the caller
                 // disconnects.
                 self.guests.spawn(async move {

@@ -15,7 +15,7 @@ use crate::compiler::MAX_ARTIFACT;
 use crate::registry::{BlobSpec, Downloads};
 use crate::staging::StagingArea;
 use std::path::Path;
-use wsw_api::code::{CodeOffer, CodeRequest};
+use wsw_api::code::{CodeOffer, CodeRequest, Tier};
 use wsw_api::reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::Description;
@@ -54,18 +54,21 @@ impl Images {
     ) -> Result<Description> {
         let is_alone = self.compiler.engine().compiles && self.peers().is_none();
         if compilation == Compilation::AtOnce && (self.compiler.is_eager() || is_alone) {
-            self.compile_or_copy(digest, module).await
+            self.compile_or_copy(digest, module, Tier::Baseline).await
         } else {
             self.compiler.describe(module).await
         }
     }
 
     /// Gets the missing code of a module that is on this node.
-    pub(super) async fn obtain(&self, digest: &str) -> Result<()> {
+    pub(super) async fn obtain(&self, digest: &str, lowest: Tier) -> Result<()> {
         let module = self.verified_module(digest).await?;
         let engine = self.compiler.engine();
         if self.compiler.is_eager() {
-            return self.compile_or_copy(digest, &module).await.map(drop);
+            return self
+                .compile_or_copy(digest, &module, lowest)
+                .await
+                .map(drop);
         }
         let mut waiting = format!("waiting for code for {}", engine.target.name());
         if let Some(peers) = self.peers() {
@@ -86,7 +89,10 @@ impl Images {
             }
         }
         if engine.compiles {
-            self.compiler.compile(digest, &module).await.map(drop)
+            self.compiler
+                .compile(digest, &module, lowest)
+                .await
+                .map(drop)
         } else {
             Err(Error::Waiting(waiting))
         }
@@ -103,10 +109,15 @@ impl Images {
 
     /// Compiles a module, and looks for its code on the managers meanwhile. The first result cancels
     /// the other attempt, so unreachable managers delay nothing.
-    async fn compile_or_copy(&self, digest: &str, module: &Path) -> Result<Description> {
+    async fn compile_or_copy(
+        &self,
+        digest: &str,
+        module: &Path,
+        lowest: Tier,
+    ) -> Result<Description> {
         // A manager compiles at once: it is the one that others ask.
         let Some(peers) = self.peers().filter(|peers| !peers.is_manager()) else {
-            return self.compiler.compile(digest, module).await;
+            return self.compiler.compile(digest, module, lowest).await;
         };
         let copied = Box::pin(async {
             let answer = peers.code(&self.own_request(digest), true).await;
@@ -124,7 +135,7 @@ impl Images {
         tokio::select! {
             biased;
             Some(kind) = copied => Ok(kind.into()),
-            compiled = self.compiler.compile(digest, module) => compiled,
+            compiled = self.compiler.compile(digest, module, lowest) => compiled,
         }
     }
 

@@ -10,7 +10,9 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Instant;
 use wsw_api::Time;
+use wsw_api::code::Tier;
 use wsw_api::image::Code;
 use wsw_api::runtime::Result;
 use wsw_archive::files;
@@ -73,22 +75,48 @@ impl Images {
 
     /// Returns the compiled code of a module and registers its use by the calling task.
     /// Gets it if it is missing: on a node that compiles nothing at import, after an engine update,
-    /// or when it was removed for space or is damaged.
+    /// or when it was removed for space or is damaged. It may be baseline code: see [`Self::optimize`].
     pub async fn artifact(&self, module: &str) -> Result<(PathBuf, CodeUse)> {
         // Register the use first, so that the code cannot be removed meanwhile.
         let held = self.hold_code(module);
         let path = self.compiler.artifact(module);
+        let baseline = Tier::Baseline.path(&path);
+        let current = || if baseline.exists() { &baseline } else { &path };
         let ensure = Box::pin(async {
-            if !self.has_code(&path).await? {
-                Box::pin(self.obtain(module)).await?;
+            if !self.has_code(current()).await? {
+                Box::pin(self.obtain(module, Tier::Baseline)).await?;
                 self.trim_code();
             }
             Ok(())
         });
         // All tasks of a service arrive here together; one of them does the work.
         self.arrivals.run(module, ensure).await?;
-        self.compiler.used(&path);
-        Ok((path, held))
+        let code = current().clone();
+        self.compiler.used(&code);
+        Ok((code, held))
+    }
+
+    /// Begins to replace the baseline code of a module, if it has any.
+    pub fn optimize(self: &Arc<Self>, module: &str) {
+        let baseline = Tier::Baseline.path(&self.compiler.artifact(module));
+        if !baseline.exists() {
+            return;
+        }
+        let (images, module) = (self.clone(), module.to_owned());
+        tokio::spawn(async move {
+            let _alone = images.optimizing.lock().await;
+            if !baseline.exists() || images.failures.get(&baseline, Instant::now()).is_some() {
+                return;
+            }
+            match Box::pin(images.obtain(&module, Tier::Optimized)).await {
+                Ok(()) => tracing::info!(module, "optimized code has replaced baseline code"),
+                Err(error) => {
+                    tracing::warn!(module, %error, "cannot replace baseline code; a later task will try again");
+                    images.failures.add(baseline, error, Instant::now());
+                }
+            }
+            images.trim_code();
+        });
     }
 
     /// Begins to compile an image that was stored without its code, so that its first task finds that. Small
@@ -99,6 +127,7 @@ impl Images {
             tokio::spawn(async move {
                 for module in image.modules() {
                     let _ = images.artifact(module).await;
+                    images.optimize(module);
                 }
             });
         }

@@ -117,6 +117,8 @@ pub struct Images {
     compilations: Shared<CodeAnswer>,
     /// Code that this node's tasks wait for, by module.
     arrivals: Shared<Result<()>>,
+    /// Held while baseline code is replaced, which leaves the other compiler to tasks that wait.
+    optimizing: tokio::sync::Mutex<()>,
     offers: Arc<Offers>,
     slots: Slots,
     failures: Failures,
@@ -173,6 +175,7 @@ impl Images {
             arrivals: Shared::default(),
             offers: Arc::default(),
             slots: Slots::default(),
+            optimizing: tokio::sync::Mutex::default(),
             failures: Failures::default(),
         })
     }

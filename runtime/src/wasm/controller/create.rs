@@ -32,6 +32,7 @@ impl TaskController {
         let (mut artifacts, mut code) = (Vec::new(), Vec::new());
         for module in image.modules() {
             let (artifact, held) = wasm.images.artifact(module).await?;
+            wasm.images.optimize(module);
             artifacts.push(text(&artifact)?);
             code.push(held);
         }

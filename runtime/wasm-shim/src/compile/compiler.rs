@@ -16,11 +16,11 @@ use super::{
 };
 use crate::{
     linker,
-    target::{compiler_config, host_config, own_target},
+    target::{compiler_config, host_config, of_tier, own_target},
 };
 use wasmtime::{Engine, Module, component::Component};
 use wsw_api::{
-    code::CodeTarget,
+    code::{CodeTarget, Tier},
     shim::{Description, Kind},
 };
 
@@ -40,13 +40,14 @@ pub struct Compiler {
 impl Compiler {
     /// Creates the engines and starts the compiler's threads, which would otherwise start with the
     /// first module. So their stacks do not count towards the memory limit.
-    pub fn new(target: &CodeTarget) -> Result<Self, Error> {
+    pub fn new(target: &CodeTarget, tier: Tier) -> Result<Self, Error> {
         let failed =
             |error: wasmtime::Error| Error::Target(target.triple.clone(), format!("{error:#}"));
         let own = own_target();
+        let engine = |mut config| Engine::new(of_tier(&mut config, tier)?);
         let compiler = Self {
-            target: Engine::new(&compiler_config(target).map_err(failed)?).map_err(failed)?,
-            host: Engine::new(&host_config()).map_err(failed)?,
+            target: compiler_config(target).and_then(engine).map_err(failed)?,
+            host: engine(host_config()).map_err(failed)?,
             runs_here: target.triple == own.triple
                 && target
                     .features
@@ -130,11 +131,11 @@ mod tests {
         (export "wasi:cli/run@0.2.3" (instance $inst)))"#;
 
     fn compiler(triple: &str) -> Compiler {
-        Compiler::new(&CodeTarget {
+        let target = CodeTarget {
             triple: triple.to_owned(),
             features: Vec::new(),
-        })
-        .unwrap()
+        };
+        Compiler::new(&target, Tier::Optimized).unwrap()
     }
 
     #[test]
@@ -162,7 +163,7 @@ mod tests {
     #[test]
     fn foreign_targets_reject_unknown_imports() {
         let wat = r#"(module (import "env" "launch" (func)) (func (export "_start")))"#;
-        let own = Compiler::new(&own_target()).unwrap();
+        let own = Compiler::new(&own_target(), Tier::Optimized).unwrap();
         assert!(own.runs_here);
         for compiler in [
             own,
@@ -180,7 +181,10 @@ mod tests {
             triple: "armv7-unknown-linux-gnueabihf".to_owned(),
             features: Vec::new(),
         };
-        let error = Compiler::new(&target).err().unwrap().to_string();
+        let error = Compiler::new(&target, Tier::Optimized)
+            .err()
+            .unwrap()
+            .to_string();
         assert!(error.contains("armv7-unknown-linux-gnueabihf"), "{error}");
     }
 
@@ -188,7 +192,7 @@ mod tests {
     fn garbage_collection_is_absent_on_32_bits() {
         let wat = r#"(module (type $s (struct)) (func (export "_start") (drop (struct.new $s))))"#;
         let bytes = wat::parse_str(wat).unwrap();
-        let own = Compiler::new(&own_target()).unwrap();
+        let own = Compiler::new(&own_target(), Tier::Optimized).unwrap();
         assert_eq!(own.compile(&bytes).is_ok(), !INTERPRETS);
         assert!(matches!(
             compiler("pulley32").compile(&bytes),

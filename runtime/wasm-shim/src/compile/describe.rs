@@ -139,7 +139,8 @@ mod tests {
             .map_err(|error| error.to_string());
         #[cfg(feature = "compiler")]
         {
-            let compiler = crate::compile::compiler::Compiler::new(&crate::target::own_target());
+            use crate::{compile::compiler::Compiler, target::own_target};
+            let compiler = Compiler::new(&own_target(), wsw_api::code::Tier::Optimized);
             let compiled = compiler.unwrap().compile(&bytes);
             assert_eq!(
                 compiled.map(|it| it.0).map_err(|it| it.to_string()),

@@ -105,7 +105,7 @@ fn prepare(args: &CompileArgs, target: &CodeTarget) -> Result<Work, Error> {
     }
     #[cfg(feature = "compiler")]
     {
-        let compiler = compiler::Compiler::new(target)?;
+        let compiler = compiler::Compiler::new(target, args.tier)?;
         Ok(match args.step {
             Step::Split => Box::new(move |bytes: &[u8]| compiler.split(bytes)),
             Step::Fill => {

@@ -17,7 +17,7 @@ use super::{
     calls::Caller,
     replica::Replica,
     reuse::{Limits, Occupancy, RequestEnd},
-    settle::Settler,
+    settle::{Settler, seldom},
 };
 use crate::{
     command::explain,
@@ -231,12 +231,17 @@ async fn run(
     jobs: mpsc::UnboundedReceiver<Job>,
 ) {
     let mut guest = replica.metered(serve(replica.clone(), position, instance.clone(), jobs));
+    let end = async {
+        tokio::select! {
+            () = instance.over.cancelled() => {}
+            () = replica.cut.cancelled() => {}
+            () = rest(&instance) => {}
+        }
+    };
     let result = tokio::select! {
         biased;
         result = AssertUnwindSafe(&mut guest).catch_unwind() => Some(result),
-        () = instance.over.cancelled() => None,
-        () = replica.cut.cancelled() => None,
-        () = rest(&instance) => None,
+        () = seldom(end) => None,
     };
     let failure = match result {
         Some(Ok(Ok(()))) | None => None,
@@ -342,7 +347,10 @@ pub async fn create(
     replica: &Arc<Replica>,
     position: Position,
 ) -> wasmtime::Result<(Store<ComponentGuest>, Server)> {
-    let program = &replica.components[position.component].program;
+    let program = replica.components[position.component]
+        .program
+        .read()
+        .clone();
     match instantiate(replica, position, program.pooled()).await {
         Err(error) if error.is::<PoolConcurrencyLimitError>() => {
             instantiate(replica, position, program.on_demand()).await

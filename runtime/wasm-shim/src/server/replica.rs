@@ -20,8 +20,9 @@ use crate::{
     activity::Active,
     linker::LinkedProgram,
     metered::Metered,
-    modules::Program,
+    modules::{Program, Programs},
     task::{Stop, Task},
+    ticker::Ticker,
 };
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -45,13 +46,15 @@ pub struct Replica {
     pub queue: Queue,
     /// Cancels the requests in flight.
     pub cut: CancellationToken,
+    ticker: Arc<Ticker>,
     in_flight: AtomicUsize,
     idle: Notify,
 }
 
 /// Program of a replica, with its instances.
 pub struct Component {
-    pub program: Arc<Program>,
+    /// For new instances.
+    pub program: RwLock<Arc<Program>>,
     /// An instance serves several requests. Otherwise a client's request runs its instance itself.
     pub is_shared: bool,
     /// By the depth of their calls.
@@ -69,12 +72,13 @@ impl Replica {
             };
             let instances = (0..=deepest).map(|_| Instances::new(limits.unwrap_or(Limits::SINGLE)));
             Component {
-                program,
+                program: RwLock::new(program),
                 is_shared: limits.is_some(),
                 instances: instances.collect(),
             }
         };
         Arc::new(Self {
+            ticker: programs[0].engines().ticker().clone(),
             components: programs.into_iter().map(component).collect(),
             task,
             queue,
@@ -94,8 +98,20 @@ impl Replica {
         &self,
         guest: F,
     ) -> Metered<F> {
-        let ticker = self.components[0].program.engines().ticker();
-        Metered::new(guest, ticker.clone(), self.task.cpu.clone())
+        Metered::new(guest, self.ticker.clone(), self.task.cpu.clone())
+    }
+
+    /// Replaces baseline code as soon as there is optimized code. Running instances keep theirs.
+    pub async fn optimize(self: Arc<Self>, programs: Arc<Programs>) {
+        let each = self.components.iter().map(|component| async {
+            let current = component.program.read().clone();
+            match programs.optimized(current).await {
+                Ok(optimized) => *component.program.write() = optimized,
+                Err(error) => tracing::warn!(task = self.task.id, "keeps baseline code: {error}"),
+            }
+        });
+        let all = futures_util::future::join_all(each);
+        self.cut.run_until_cancelled(all).await;
     }
 
     async fn idle(&self) {

@@ -4,7 +4,7 @@
 //! end of its queue each time, where its next request waits for all other connections.
 //! Invariant: no wake-up is lost. One that a poll has not answered is passed on to the task.
 
-use futures_util::task::AtomicWaker;
+use futures_util::{StreamExt, stream::FuturesUnordered, task::AtomicWaker};
 use std::{
     sync::{
         Arc,
@@ -77,6 +77,11 @@ impl Settler {
         }
         Poll::Pending
     }
+}
+
+/// Polls a future only after its own wake-ups, and not with each of those of its task.
+pub async fn seldom(future: impl Future) {
+    FuturesUnordered::from_iter([future]).next().await;
 }
 
 #[cfg(test)]

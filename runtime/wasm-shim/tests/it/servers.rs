@@ -299,3 +299,34 @@ async fn start_completes_after_the_caller_disconnects() {
     shim.kill("a", 9).await.unwrap();
     assert_eq!(shim.wait("a").await.code, 137);
 }
+
+#[cfg(target_arch = "x86_64")]
+#[tokio::test]
+async fn optimized_code_replaces_baseline_code_on_an_open_connection() {
+    let mut shim = Shim::start(10).await;
+    // Only the baseline code traps for `/t`, which tells the two apart.
+    let (made, kind) = shim.program(&guests::SERVER.replace("i32.const 116", "i32.const 0"));
+    let optimized = made.with_file_name("ab-cd.cwasm");
+    let baseline = (wsw_api::code::Tier::Baseline.path(&optimized), kind);
+    let wasm = wat::parse_str(guests::SERVER).unwrap();
+    let compiled = harness::run_compiler(&wasm, harness::MEMORY, &["--tier", "baseline"]);
+    std::fs::write(&baseline.0, compiled.artefact).unwrap();
+    shim.run(
+        "a",
+        &baseline,
+        annotate(shim::REQUEST_TIMEOUT, "2000000000"),
+    )
+    .await;
+    let mut connection = shim.connect(service()).unwrap();
+    for (path, status) in [("/", 200), ("/t", 500), ("/s", 504)] {
+        assert_eq!(get(&mut connection, path), Some((status, true)), "{path}");
+    }
+    std::fs::rename(made, optimized).unwrap();
+    std::fs::remove_file(&baseline.0).unwrap();
+    until("the optimized code", async || {
+        (get(&mut connection, "/t").unwrap().0 == 200).then_some(())
+    })
+    .await;
+    // A bundle may still name the file that is gone.
+    shim.run("b", &baseline, |_| ()).await;
+}
