@@ -17,20 +17,27 @@ declare -A service_of=(
 
 # Prints a configuration for curl with one request for each object.
 requests() { # KIND COUNT IMAGE
-  local path=$1 body labels mounts rest number
+  local path=$1/create body labels mounts rest number
   case $1 in
-    users) path=wsw/users body='{"Name":"s@","Role":"view","Issuer":"https://localhost","Claims":{"sub":"s@"}}' ;;
+    users) path=wsw/users/create body='{"Name":"s@","Role":"admin","Issuer":"https://localhost","Claims":{"sub":"s@"}}' ;;
     secrets | configs) body='{"Name":"s@","Data":"eA=="}' ;;
     networks) body='{"Name":"s@","Driver":"overlay"}' ;;
+    sources) path=wsw/stacks/s@/source body='{"Address":"https://localhost/s@.git"}' ;;
+    releases)
+      path=wsw/stacks/s@/releases
+      body='{"Services":[{"Spec":{"Name":"s@_web","Labels":{"com.docker.stack.namespace":"s@"},"TaskTemplate":{"ContainerSpec":{"Image":"IMAGE"}}}}]}'
+      ;;
     *)
       IFS='|' read -r labels mounts rest <<<"${service_of[$1]}"
-      path=services body='{"Name":"s@","Labels":{'$labels'},"TaskTemplate":{"ContainerSpec":{"Image":"IMAGE","Mounts":['$mounts']}}'$rest'}'
+      path=services/create body='{"Name":"s@","Labels":{'$labels'},"TaskTemplate":{"ContainerSpec":{"Image":"IMAGE","Mounts":['$mounts']}}'$rest'}'
       ;;
   esac
   for number in $(seq "$2"); do
     [ "$number" = 1 ] || echo next
     rest=${body//@/$number} rest=${rest//\"/\\\"}
-    printf 'url = http://wsw/%s/create\nunix-socket = %s\njson = "%s"\nfail-with-body\n' "$path" "$base/1/s" "${rest/IMAGE/$3}"
+    printf 'url = http://wsw/%s\nunix-socket = %s\njson = "%s"\nfail-with-body\n' "${path/@/$number}" "$base/1/s" "${rest/IMAGE/$3}"
+    # The requests of a source to its repository would grow with the duration of the run.
+    [ "$1" != sources ] || printf 'next\nurl = http://wsw/%s/pause\nunix-socket = %s\njson = {}\nfail-with-body\n' "${path/@/$number}" "$base/1/s"
   done
 }
 
@@ -53,7 +60,7 @@ growth_cost() ( # SIDE KIND
   requests "$2" "$count" "$(at 1 service inspect --format '{{.Spec.TaskTemplate.ContainerSpec.Image}}' first)" >"$base/requests"
   before=$(cpu_time "${daemon_of[1]}")
   curl -sS --fail-early --noproxy '*' -K "$base/requests" >"$base/answers" || die "$2: $(tail -n 1 "$base/answers")"
-  [[ $2 =~ secrets|configs|users|networks|schedules ]] || await runs_tasks $((count + 1))
+  [[ $2 =~ secrets|configs|users|networks|schedules|sources ]] || await runs_tasks $((count + 1))
   mapfile -t pids < <(processes "${builds[0]}")
   divide $(($(cpu_time "${pids[@]}") - before)) 1000
 )
@@ -62,7 +69,7 @@ measure_growth() {
   local kind objects
   "$root/scripts/guests"
   beside tenth
-  for kind in ${KINDS:-services routes certificates ports volumes backups standbys schedules autoscalers secrets configs networks users}; do
+  for kind in ${KINDS:-services routes certificates ports volumes backups standbys schedules autoscalers secrets configs networks users sources releases}; do
     objects=${OBJECTS:-1000}
     # The limit of a swarm.
     [ "$kind" != standbys ] || objects=$((objects < 500 ? objects : 500))

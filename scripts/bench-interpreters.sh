@@ -3,6 +3,7 @@
 
 answers() { [[ $(inside 1 curl -fs --noproxy '*' http://10.78.0.1:8040/) == "$1 from"* ]]; } # WORD
 until_it_answers() { "${@:2}" && await answers "$1"; }                                      # WORD COMMAND…
+is_optimized() { ! compgen -G "$base/1/d/images/compiled/*-baseline-*"; }
 
 # Prints the milliseconds for the first component on a new node, and for the same with a changed line.
 start_times() ( # SIDE LANGUAGE
@@ -17,6 +18,7 @@ start_times() ( # SIDE LANGUAGE
     first=$(<"$base/time") changed=$first
   else
     first=$(timed until_it_answers hello at 1 service create -d --name web -p 8040:80 "$file.wasm")
+    await is_optimized
     changed=$(timed until_it_answers changed at 1 service update -d --image "$file-changed.wasm" web)
   fi
   echo "$first $changed"

@@ -105,6 +105,41 @@ find_wasmtime() {
   note_version wasmtime "$wasmtime" --version
 }
 
+# Prints the KiB of anonymous memory of these processes.
+anonymous_memory() { # PID…
+  local pid
+  for pid in "$@"; do cat "/proc/$pid/smaps_rollup"; done | awk '/^Anonymous:/ { sum += $2 } END { print sum }'
+}
+# Prints the KiB for each further task of a guest: in daemon and shims of a new node, or in a process of wasmtime.
+task_memory() ( # SIDE COUNT
+  local guest=$root/guest-examples/target/wasm32-wasip2/release/tick.wasm before pids
+  trap 'set +e; stop_nodes; rm -rf --one-file-system "$base/1" "$execs/1"' EXIT
+  builds=("${1/wasmtime/wsw}")
+  start_swarms 1
+  if [ "$1" = wasmtime ]; then
+    "$wasmtime" compile -o "$base/tick" "$guest"
+    rm -f "$base/wasmtime.log"
+    start_peer wasmtime "/run/netns/$switch-1" "$wasmtime" run --allow-precompiled "$base/tick"
+    await grep -q 'tick 2' "$base/wasmtime.log"
+    anonymous_memory "${process_of[wasmtime]}"
+    return
+  fi
+  of_node() { mapfile -t pids < <(pgrep -f "$execs/1") && anonymous_memory "${pids[@]}"; }
+  at 1 service create -q --name tick "$guest" >/dev/null
+  before=$(of_node)
+  at 1 service scale -d "tick=$(($2 + 1))" >/dev/null
+  await runs_tasks $(($2 + 1))
+  divide $(($(of_node) - before)) "$2"
+)
+
+measure_density() {
+  local wasmtime
+  "$root/scripts/guests"
+  find_wasmtime
+  beside wasmtime
+  compare 'memory for each of 5,000 WebAssembly tasks' KiB task_memory 5000
+}
+
 measure_wasm() {
   local wasmtime
   "$root/scripts/guests"
