@@ -194,6 +194,10 @@ impl Service {
         ServiceConnection(self)
     }
 
+    pub fn connections(&self) -> usize {
+        self.connections.load(Ordering::Relaxed)
+    }
+
     /// Returns the last replica, for a request that arrives when none is ready any more.
     pub fn pick_last(&self) -> Option<InFlight> {
         self.last.lock().as_ref().map(InFlight::begin)
