@@ -375,7 +375,7 @@ fn bridge_without_ipv6_gives_no_link_local_address() {
     let node = node_with_image();
     let image = crate::harness::containers::INFINITE;
     let shown = node
-        .line(&format!("run --rm {image} ip address show eth0"))
+        .line(&format!("run --rm {image} busybox ip address show eth0"))
         .ok();
     assert!(
         shown.contains("inet ") && !shown.contains("inet6"),

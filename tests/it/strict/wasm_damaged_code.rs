@@ -30,6 +30,11 @@ fn damaged_code_is_compiled_again() {
         let before = inode();
         fs::set_permissions(file, fs::Permissions::from_mode(0o644)).expect("it exists");
         fs::write(file, damaged).expect("it is writable");
+        // A daemon reads no checksum of unchanged code that it has just made.
+        if *file == checksum {
+            node.terminate();
+            node.restart();
+        }
         node.line(&line).ok();
         assert_ne!(inode(), before, "{} bytes", damaged.len());
         assert!(fs::read(&code).expect("it exists") == good);
