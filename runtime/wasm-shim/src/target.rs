@@ -57,12 +57,11 @@ impl Settings {
     }
 }
 
-/// Stack of the guest's own frames: wasmtime's default. Deeper recursion traps.
-const MAX_WASM_STACK: usize = 512 << 10;
-/// Stack of a fiber: the guest's part, and as much again for host calls. It only reserves address
-/// space; touched pages use memory. The interpreter has a separate stack for the guest's frames, so
-/// its fibers need half.
-const ASYNC_STACK: usize = if INTERPRETS { 512 << 10 } else { 1 << 20 };
+/// Stack of the guest's own frames. Deeper recursion traps.
+const MAX_WASM_STACK: usize = if INTERPRETS { 512 << 10 } else { 1 << 20 };
+/// Stack of a fiber: the guest's part, and 512 KiB for host calls. It only reserves address
+/// space; touched pages use memory. The interpreter has a separate stack for the guest's frames.
+const ASYNC_STACK: usize = if INTERPRETS { 512 << 10 } else { 1_536 << 10 };
 
 /// Returns the target of code that runs on this machine.
 pub fn own_target() -> CodeTarget {
@@ -136,7 +135,12 @@ pub fn of_tier(config: &mut Config, tier: Tier) -> wasmtime::Result<&Config> {
     match tier {
         Tier::Optimized => Ok(config),
         #[cfg(all(feature = "compiler", target_arch = "x86_64"))]
-        Tier::Baseline => Ok(config.strategy(wasmtime::Strategy::Winch)),
+        Tier::Baseline => {
+            // Python's optimized frames are up to 1.8 times as large. A recursion that works at first must
+            // not trap later.
+            config.max_wasm_stack(MAX_WASM_STACK / 2);
+            Ok(config.strategy(wasmtime::Strategy::Winch))
+        }
         #[cfg(not(all(feature = "compiler", target_arch = "x86_64")))]
         Tier::Baseline => wasmtime::bail!("this binary has no baseline compiler"),
     }
