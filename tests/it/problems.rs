@@ -47,6 +47,7 @@ fn every_kind_has_a_test() {
         include_str!("strict/followed_tags.rs"),
         include_str!("strict/failover/leases.rs"),
         include_str!("strict/failover/standbys.rs"),
+        include_str!("strict/failover/standbys/long.rs"),
     ]
     .concat();
     for kind in Kind::ALL {
