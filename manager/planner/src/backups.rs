@@ -136,6 +136,9 @@ pub(crate) fn secret_name(view: &Store, spec: &ServiceSpec, given: &str) -> Stri
 
 /// A repository for each volume: no two nodes create or lock the same one.
 pub fn url(to: &str, volume: &str) -> String {
+    // A REST server takes `data` for the directory of that name in a repository. No volume has the other name.
+    let is_reserved = to.starts_with("rest:") && volume == "data";
+    let volume = if is_reserved { "_data" } else { volume };
     match to.ends_with(':') {
         true => format!("{to}{volume}"),
         false => format!("{}/{volume}", to.trim_end_matches('/')),

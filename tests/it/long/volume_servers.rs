@@ -21,7 +21,8 @@ fn rest_server_keeps_what_the_retention_says() {
     require!(Root, Program("restic"), Program("rclone"));
     let (node, address) = (Node::swarm(), format!("127.0.0.1:{}", free_tcp_port()));
     Workload::Container.load([&node]);
-    Workload::Container.create(&node, "db", "source=orders", &[]);
+    // The protocol has a directory of this name.
+    Workload::Container.create(&node, "db", "source=data", &[]);
     node.wait_running("db", 1);
     node.create_secret("keys", PASSWORD);
     let to = format!(".to=rest:http://{address}/");
@@ -34,7 +35,7 @@ fn rest_server_keeps_what_the_retention_says() {
             ".before=echo dump >>/data/rows",
         ],
     );
-    let back_up = || node.line("volume backup -q orders");
+    let back_up = || node.line("volume backup -q data");
     let error = back_up().failed();
     assert!(error.contains("connection refused"), "{error}");
 
@@ -43,8 +44,8 @@ fn rest_server_keeps_what_the_retention_says() {
     let _server = Follow::start(rclone.arg(node.directory().join("backups")));
     wait_server(&address);
     back_up().ok();
-    assert_eq!(back_up().ok(), node.line("volume snapshots -q orders").ok());
-    node.line("volume restore -f --as copy orders").ok();
+    assert_eq!(back_up().ok(), node.line("volume snapshots -q data").ok());
+    node.line("volume restore -f --as copy data").ok();
     until_value(
         "the copy",
         || rows(&node, "copy"),
