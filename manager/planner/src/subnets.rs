@@ -10,9 +10,7 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use wsw_api::error::{Error, Result};
 use wsw_api::id::NetworkId;
-use wsw_api::network::{
-    AddressPool, AllocatedPool, Allocation, FIRST_NUMBER, Network, NetworkScope, NetworkSpec,
-};
+use wsw_api::network::{AddressPool, AllocatedPool, Allocation, FIRST_NUMBER, NetworkSpec};
 use wsw_api::object::{MAX_ROUTES, ROUTES_LABEL};
 use wsw_api::ranges;
 use wsw_api::subnet::Subnet;
@@ -65,18 +63,12 @@ fn used_up() -> Error {
 
 /// Lowest number above all that are in use, so that a number is not reused soon.
 fn number(view: &Store) -> u32 {
-    let used = || {
-        view.networks().filter_map(|network| {
-            let allocation = network.allocation.as_ref()?;
-            Some(allocation.number)
-        })
-    };
-    let highest = used().max().unwrap_or_default();
+    let highest = view.network_numbers().next_back().unwrap_or_default();
     let next = highest.saturating_add(1).max(FIRST_NUMBER);
     if next <= LAST_NUMBER {
         return next;
     }
-    let used = BTreeSet::from_iter(used());
+    let used = BTreeSet::from_iter(view.network_numbers());
     let mut all = FIRST_NUMBER..=LAST_NUMBER;
     all.find(|number| !used.contains(number)).unwrap_or(next)
 }
@@ -105,20 +97,14 @@ fn chosen(view: &Store, spec: &NetworkSpec) -> Option<AllocatedPool> {
 
 /// Ranges that no new network can have.
 fn taken(view: &Store, pool: &AddressPool) -> Vec<Bounds> {
-    let subnets = view
-        .networks()
-        .filter(|network| network.spec.scope == NetworkScope::Swarm)
-        .flat_map(|network| of_network(network));
     // The first subnet of the pool is that of Docker's ingress network: users' networks start behind
     // it.
     let ingress = pool
         .ranges
         .first()
         .and_then(|range| Subnet::new(range.base(), pool.prefix));
-    let mut taken: Vec<Bounds> = subnets
-        .chain(ingress)
-        .filter_map(|subnet| subnet.bounds_v4())
-        .collect();
+    let mut taken = Vec::from_iter(ingress.and_then(|subnet| subnet.bounds_v4()));
+    taken.extend(view.subnets());
     // Tasks that are still stopping keep their addresses although their network was removed.
     let owned = view.owned_addresses(0, u32::MAX);
     taken.extend(owned.map(|address| (address, address)));
@@ -138,7 +124,8 @@ fn routes(view: &Store) -> impl Iterator<Item = Bounds> + '_ {
 }
 
 fn first_free(pool: &AddressPool, mut taken: Vec<Bounds>) -> Option<Subnet> {
-    taken.sort_unstable();
+    // This sort merges the parts that are in order already.
+    taken.sort();
     let mut ranges = pool.ranges.iter();
     ranges.find_map(|range| first_free_in(range, pool.prefix, &taken))
 }
@@ -159,18 +146,6 @@ fn first_free_in(range: &Subnet, prefix: u8, taken: &[Bounds]) -> Option<Subnet>
     let is_inside = next + size <= u64::from(last) + 1;
     let base = u32::try_from(next).ok().filter(|_| is_inside)?;
     Subnet::new(Ipv4Addr::from(base).into(), prefix)
-}
-
-/// Subnets of a network: those that its user named, and the allocated ones.
-pub(crate) fn of_network(network: &Network) -> impl Iterator<Item = Subnet> + '_ {
-    let named = network.spec.ipam.pools.iter();
-    let named = named.filter_map(|pool| pool.subnet.parse().ok());
-    let allocation = network.allocation.as_deref();
-    let allocated = allocation.into_iter().flat_map(|allocation| {
-        let pools = allocation.pools.iter().map(|pool| pool.subnet);
-        pools.chain(allocation.ipv6)
-    });
-    named.chain(allocated)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use super::{Decision, validate};
 use crate::refusal::{Code, invalid, refuse};
 use crate::store::mtu;
+use crate::store::subnets_of;
 use crate::{Mint, Store, subnets};
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
@@ -44,7 +45,7 @@ pub(super) fn create(view: &Store, spec: &NetworkSpec, mint: &mut Mint<'_>) -> R
     }
     let taken = || {
         let others = view.networks().filter(|it| it.spec.scope == spec.scope);
-        others.flat_map(|other| subnets::of_network(other))
+        others.flat_map(|other| subnets_of(other))
     };
     if named.iter().enumerate().any(|(at, subnet)| {
         let mut others = taken().chain(named.iter().take(at).copied());

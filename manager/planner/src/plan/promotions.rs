@@ -81,7 +81,10 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
     if !super::standbys::is_due(input) {
         return pieces;
     }
-    for claim in view.replicated_volumes() {
+    let is_concerned = |claim: &VolumeClaim| {
+        claim.replication.protection.is_promoting() || may_fail_over(view, claim)
+    };
+    for claim in view.replicated_volumes().filter(|it| is_concerned(it)) {
         let Some(standby) = (claim.replication.standby.as_ref()).filter(|it| seen.insert(it.id))
         else {
             continue;
@@ -92,7 +95,7 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
             .any(|it| it.replication.protection.is_promoting())
         {
             advance(view, claim, standby, now)
-        } else if fails_over(view, claim, standby) {
+        } else if can_take_over(view, claim, standby) {
             begin(&all)
         } else {
             Vec::new()
@@ -102,22 +105,25 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
     pieces
 }
 
-/// True if the home is gone, and the standby may and can take over.
-fn fails_over(view: &Store, claim: &VolumeClaim, standby: &Standby) -> bool {
-    let is_protected = |claim: &VolumeClaim| {
-        claim.replication.protection.phase == Phase::Protected
-            && claim.moving.is_none()
-            && !view.is_outdated(claim)
-    };
-    if !is_protected(claim) || home_trouble(view, &claim.node).is_none() {
-        return false;
-    }
+fn is_protected(view: &Store, claim: &VolumeClaim) -> bool {
+    claim.replication.protection.phase == Phase::Protected
+        && claim.moving.is_none()
+        && !view.is_outdated(claim)
+}
+
+/// True for a protected volume whose home is gone.
+fn may_fail_over(view: &Store, claim: &VolumeClaim) -> bool {
+    is_protected(view, claim) && home_trouble(view, &claim.node).is_some()
+}
+
+/// True if the standby can take over all volumes of the claim's group.
+fn can_take_over(view: &Store, claim: &VolumeClaim, standby: &Standby) -> bool {
     // Services may have changed since the home is down.
     let (group, table) = (Groups::new(view).of(claim), Table::new(view));
     let window = group.settings.and_then(|settings| settings.window);
     let row = table.find(&standby.node).and_then(|at| table.rows.get(at));
     group.standby().is_some()
-        && group.claims.values().all(|claim| is_protected(claim))
+        && group.claims.values().all(|claim| is_protected(view, claim))
         && window >= standby.window
         && row.is_some_and(|row| group.check_standby(row, None).is_ok())
 }

@@ -7,7 +7,8 @@
 use super::preview::{order, try_out};
 use super::{Action, writes};
 use crate::store::StoredRelease;
-use crate::{Mint, Store, control, subnets};
+use crate::store::subnets_of;
+use crate::{Mint, Store, control};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::STACK;
@@ -79,7 +80,7 @@ pub fn swaps(
         let is_in_the_way = |old: &&Arc<Network>| {
             wanted.iter().all(|it| it.annotations.name != old.name())
                 && all.iter().all(|swap| swap.old.0 != old.id)
-                && subnets::of_network(old).any(|own| asked.iter().any(|it| it.overlaps(&own)))
+                && subnets_of(old).any(|own| asked.iter().any(|it| it.overlaps(&own)))
         };
         let old = match view.network_by_name(&new.annotations.name) {
             Some(old) => Some(old).filter(|old| is_another(&old.spec, new)),

@@ -51,8 +51,8 @@ pub use gateway::has_gateway;
 pub(crate) use index::is_container;
 pub use index::{Load, TaskCounts};
 pub use keyvalue::{StoreSize, Values};
-pub(crate) use network::mtu;
 pub use network::network_row;
+pub(crate) use network::{mtu, subnets_of};
 pub use releases::StoredRelease;
 pub(crate) use routes::{Routes, has_labels};
 pub use routes::{ServiceRoutes, wildcard_on_disk};
@@ -124,6 +124,9 @@ pub struct Store {
     texts: text::Texts,
     networks: OrdMap<NetworkId, Arc<Network>>,
     network_names: OrdMap<Arc<str>, NetworkId>,
+    network_numbers: OrdSet<(u32, NetworkId)>,
+    /// First and last address of each IPv4 subnet of the swarm's networks.
+    subnets: OrdSet<((u32, u32), NetworkId)>,
     network_users: OrdSet<(NetworkId, ServiceId)>,
     /// Networks of the swarm that have no addresses yet.
     unallocated: OrdSet<NetworkId>,
@@ -148,7 +151,7 @@ pub struct Store {
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
     volume_users: volume_users::VolumeUsers,
     moving_volumes: OrdSet<String>,
-    replicated_volumes: OrdSet<String>,
+    replicated_volumes: OrdMap<String, Arc<VolumeClaim>>,
     strays: OrdMap<NodeId, Arc<[StrayCopy]>>,
     strays_by_name: OrdMap<String, OrdSet<NodeId>>,
     values: Values,

@@ -7,11 +7,12 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::{NetworkId, ServiceId};
-use wsw_api::network::{Allocation, Network, NetworkSpec};
+use wsw_api::network::{Allocation, Network, NetworkScope, NetworkSpec};
 use wsw_api::overlay::{
     DEFAULT_MTU, FRAME_OVERHEAD, MTU_OPTION, NetworkRow, PLAIN_OPTION, PoolRow,
 };
 use wsw_api::spec::TaskSpec;
+use wsw_api::subnet::Subnet;
 
 /// Smallest MTU of containers' interfaces: IPv6 needs it.
 const MIN_MTU: u16 = 1_280;
@@ -54,6 +55,25 @@ pub fn network_row(network: &Network) -> Option<NetworkRow> {
     })
 }
 
+/// Subnets of a network: those that its user named, and the allocated ones.
+pub(crate) fn subnets_of(network: &Network) -> impl Iterator<Item = Subnet> + '_ {
+    let named = network.spec.ipam.pools.iter();
+    let named = named.filter_map(|pool| pool.subnet.parse().ok());
+    let allocation = network.allocation.as_deref();
+    let allocated = allocation.into_iter().flat_map(|allocation| {
+        let pools = allocation.pools.iter().map(|pool| pool.subnet);
+        pools.chain(allocation.ipv6)
+    });
+    named.chain(allocated)
+}
+
+/// Keys of a network in the index of subnets.
+fn subnet_keys(network: &Network) -> impl Iterator<Item = ((u32, u32), NetworkId)> + '_ {
+    subnets_of(network)
+        .filter(|_| network.spec.scope == NetworkScope::Swarm)
+        .filter_map(|subnet| Some((subnet.bounds_v4()?, network.id)))
+}
+
 impl Store {
     /// All networks, by id.
     pub fn networks(&self) -> impl Iterator<Item = &Arc<Network>> + '_ {
@@ -70,6 +90,16 @@ impl Store {
         self.network_names
             .get(name)
             .and_then(|id| self.networks.get(id))
+    }
+
+    /// Numbers of all networks, in order.
+    pub(crate) fn network_numbers(&self) -> impl DoubleEndedIterator<Item = u32> + '_ {
+        self.network_numbers.iter().map(|(number, _)| *number)
+    }
+
+    /// First and last address of each IPv4 subnet of the swarm's networks, in order.
+    pub(crate) fn subnets(&self) -> impl Iterator<Item = (u32, u32)> + '_ {
+        self.subnets.iter().map(|(bounds, _)| *bounds)
     }
 
     /// A service that is attached to the network by its current spec, or by the previous one while
@@ -111,9 +141,8 @@ impl Store {
             return;
         }
         let mut network = network.clone();
-        let old = self.networks.get(&network.id).cloned();
+        let old = self.take_network(&network.id);
         if let Some(old) = &old {
-            self.network_names.remove(old.name());
             let kept = old.allocation.clone();
             network.allocation = kept.or(network.allocation);
         }
@@ -129,10 +158,26 @@ impl Store {
         self.network_names.insert(network.name().into(), id);
         if network.spec.is_overlay() && network.allocation.is_none() {
             self.unallocated.insert(id);
-        } else {
-            self.unallocated.remove(&id);
         }
+        if let Some(allocation) = &network.allocation {
+            self.network_numbers.insert((allocation.number, id));
+        }
+        self.subnets.extend(subnet_keys(&network));
         self.networks.insert(id, network);
+    }
+
+    /// Removes a row and its index entries.
+    fn take_network(&mut self, id: &NetworkId) -> Option<Arc<Network>> {
+        let network = self.networks.remove(id)?;
+        self.network_names.remove(network.name());
+        self.unallocated.remove(id);
+        if let Some(allocation) = &network.allocation {
+            self.network_numbers.remove(&(allocation.number, *id));
+        }
+        for key in subnet_keys(&network) {
+            self.subnets.remove(&key);
+        }
+        Some(network)
     }
 
     pub(super) fn allocate_network(
@@ -141,11 +186,11 @@ impl Store {
         allocation: &Allocation,
         touched: &mut ChangeSet,
     ) {
-        if self.unallocated.remove(id).is_none() {
-            return;
-        }
-        if let Some(network) = self.networks.get_mut(id) {
-            Arc::make_mut(network).allocation = Some(Box::new(allocation.clone()));
+        if self.unallocated.contains(id)
+            && let Some(mut network) = self.take_network(id)
+        {
+            Arc::make_mut(&mut network).allocation = Some(Box::new(allocation.clone()));
+            self.insert_network(network);
             touched.networks.insert(*id);
             // Tasks may wait for addresses in it.
             touched.capacity = true;
@@ -174,10 +219,8 @@ impl Store {
     /// Removes a network without users. Tasks that are still stopping keep their addresses.
     pub(super) fn remove_network(&mut self, id: &NetworkId, touched: &mut ChangeSet) {
         if !self.is_network_used(id)
-            && let Some(old) = self.networks.remove(id)
+            && let Some(old) = self.take_network(id)
         {
-            self.network_names.remove(old.name());
-            self.unallocated.remove(id);
             let tasks = self.tasks_in(&old);
             if tasks > 0 {
                 self.retired_networks.insert(*id, (old, tasks));

@@ -31,6 +31,9 @@ impl Store {
             (&self.address_seekers, &self.unallocated),
             (&rebuilt.address_seekers, &rebuilt.unallocated)
         );
+        assert_eq!(self.network_numbers, rebuilt.network_numbers);
+        assert_eq!(self.subnets, rebuilt.subnets);
+        assert_eq!(self.replicated_volumes, rebuilt.replicated_volumes);
         assert_eq!(self.retired_networks, rebuilt.retired_networks);
         assert_eq!(self.containers_by_node, rebuilt.containers_by_node);
         assert_eq!(self.payload_names, rebuilt.payload_names);

@@ -43,7 +43,7 @@ impl Store {
 
     /// Claims that have a standby, or a reason why they lack one.
     pub fn replicated_volumes(&self) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
-        (self.replicated_volumes.iter()).filter_map(|name| self.volumes.get(name))
+        self.replicated_volumes.values()
     }
 
     /// The swarm's own settings for backups.
@@ -136,7 +136,7 @@ impl Store {
             self.moving_volumes.insert(name.to_owned());
         }
         if new.replication.standby.is_some() || new.replication.obstacle.is_some() {
-            self.replicated_volumes.insert(name.to_owned());
+            self.replicated_volumes.insert(name.to_owned(), new.clone());
         }
         self.volumes.insert(name.to_owned(), new);
     }
