@@ -161,11 +161,13 @@ impl Backend for DaemonBackend {
     }
 
     async fn view(&self) -> Result<Store> {
-        self.node.manager()?.read().await
+        let manager = self.node.manager()?;
+        Part::Manager.run(|| manager.read()).await
     }
 
     async fn known(&self) -> Result<Store> {
-        self.node.manager()?.known().await
+        let manager = self.node.manager()?;
+        Part::Manager.run(|| manager.known()).await
     }
 
     fn local_state(&self) -> Option<Store> {
@@ -201,7 +203,8 @@ impl Backend for DaemonBackend {
     }
 
     async fn write(&self, write: Write) -> Result<Outcome> {
-        self.node.manager()?.write(write).await
+        let manager = self.node.manager()?;
+        Part::Manager.run(|| manager.write(write)).await
     }
 
     async fn swarm_init(&self, request: InitRequest) -> Result<NodeId> {
@@ -215,7 +218,7 @@ impl Backend for DaemonBackend {
     async fn swarm_restore(&self, request: RestoreRequest) -> Result<NodeId> {
         // A client that goes away does not interrupt it.
         let node = self.node.clone();
-        let restore = tokio::spawn(async move { node.restore(request).await });
+        let restore = tokio::spawn(async move { Box::pin(node.restore(request)).await });
         restore
             .await
             .map_err(|error| wsw_api::Error::internal(error.to_string()))?
@@ -263,7 +266,8 @@ impl Backend for DaemonBackend {
         rotation: Rotation,
     ) -> Result<()> {
         let manager = self.node.manager()?;
-        manager.update_cluster(version, spec, rotation).await?;
+        let update = || manager.update_cluster(version, spec, rotation);
+        Part::Manager.run(update).await?;
         // The keys of this manager are sealed before the client gets its answer; if that fails, the
         // task that follows the state retries.
         let _ = self.node.seal_as_stated(&manager).await;
@@ -316,8 +320,8 @@ impl Backend for DaemonBackend {
     }
 
     async fn buildkit(&self, user: Option<UserId>) -> Result<Arc<dyn Buildkit>> {
-        let clients = self.node.build_clients(user).await?;
-        Ok(clients)
+        let open = || async { Ok(self.node.build_clients(user).await? as Arc<dyn Buildkit>) };
+        Part::Builder.run(open).await
     }
 
     async fn task_kill(&self, id: TaskId, signal: u32) -> Result<()> {

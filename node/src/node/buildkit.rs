@@ -8,7 +8,6 @@ use std::sync::{Arc, Weak};
 use wsw_api::event::Action;
 use wsw_api::id::UserId;
 use wsw_api::registry::RegistryAuth;
-use wsw_api::worker_only::Part;
 use wsw_api::{Error, Result};
 use wsw_builder::Options;
 use wsw_builder::platform::Platform;
@@ -28,23 +27,20 @@ impl Node {
         self: &Arc<Self>,
         user: Option<UserId>,
     ) -> Result<Arc<BuildClients>> {
-        let open = || async {
-            let Some(user) = user else {
-                let opened = self
-                    .build_clients
-                    .get_or_try_init(|| self.new_build_clients(None));
-                return opened.await.cloned();
-            };
-            let guard = Box::new(UserGuard(Arc::downgrade(self), user));
-            let (new, state) = (
-                self.new_build_clients(Some(guard)).await?,
-                self.manager()?.store(),
-            );
-            let mut all = self.user_builds.lock();
-            all.retain(|id, _| state.user(id).is_some());
-            Ok(all.entry(user).or_insert(new).clone())
+        let Some(user) = user else {
+            let opened = self
+                .build_clients
+                .get_or_try_init(|| self.new_build_clients(None));
+            return opened.await.cloned();
         };
-        Part::Builder.run(open).await
+        let guard = Box::new(UserGuard(Arc::downgrade(self), user));
+        let (new, state) = (
+            self.new_build_clients(Some(guard)).await?,
+            self.manager()?.store(),
+        );
+        let mut all = self.user_builds.lock();
+        all.retain(|id, _| state.user(id).is_some());
+        Ok(all.entry(user).or_insert(new).clone())
     }
 
     async fn new_build_clients(

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use wsw_api::keyvalue::{Call, MAX_KEYVALUE_FRAME, Reply, Request, Response};
+use wsw_api::worker_only::Part;
 use wsw_api::{Error, Result};
 use wsw_manager::{KeyValueClient, ManagerLink};
 use wsw_net::{Close, Connection, ExpectedPeer, FrameReceiver, FrameSender, Protocol};
@@ -87,8 +88,8 @@ impl ManagerLink for Link {
         let node = self.node.upgrade();
         let node = node.ok_or_else(|| Error::unavailable("the daemon stops"))?;
         if let Some(manager) = node.member().and_then(|member| member.manager().cloned()) {
-            let own = manager.serve_values(manager.node_id(), request.clone());
-            return Box::pin(own).await;
+            let own = || Box::pin(manager.serve_values(manager.node_id(), request.clone()));
+            return Part::Manager.run(own).await;
         }
         let connection = self.connection(&node).await.map_err(Error::unavailable)?;
         let answer = tokio::select! {
