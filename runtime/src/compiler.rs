@@ -271,10 +271,9 @@ impl Compiler {
             .args(arguments)
             .stdin(input)
             .stdout(output)
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
-        let mut child = command
-            .spawn()
+            .stderr(Stdio::piped());
+        let mut child = crate::child::spawn(command)
+            .await
             .map_err(|e| Error::io("start the compiler", &e))?;
         let mut messages = Vec::new();
         let failed = |e| Error::io("wait for the compiler", &e);

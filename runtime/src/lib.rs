@@ -18,6 +18,7 @@
 //! Never: decides whether a task should run (the worker), reads cluster state, speaks HTTP.
 
 mod batch;
+mod child;
 mod clock;
 pub mod code;
 mod compiler;

@@ -4,7 +4,6 @@
 //! Invariants: repository and credentials are in its environment, which other users cannot read. It is
 //! never ended because it is slow, and it ends with the call's future and with the daemon.
 
-use rustix::process::Signal;
 use serde::Deserialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -213,7 +212,7 @@ impl Restic {
 
     #[allow(
         unsafe_code,
-        reason = "the standard library has no safe way to these calls"
+        reason = "the standard library has no safe way to this call"
     )]
     async fn run_to(
         &self,
@@ -236,18 +235,13 @@ impl Restic {
             .current_dir(directory.unwrap_or(Path::new("/")))
             .stdin(Stdio::null())
             .stdout(output)
-            .stderr(Stdio::piped())
-            .kill_on_drop(true);
-        let prepare = || {
-            // Without a terminal, ssh asks no questions.
-            rustix::process::setsid()?;
-            Ok(rustix::process::set_parent_process_death_signal(Some(
-                Signal::KILL,
-            ))?)
-        };
-        // SAFETY: between fork and exec the closure only makes system calls.
-        unsafe { command.pre_exec(prepare) };
-        let mut child = command.spawn().map_err(|error| match error.kind() {
+            .stderr(Stdio::piped());
+        // Without a terminal, ssh asks no questions.
+        let detach = || Ok(rustix::process::setsid().map(drop)?);
+        // SAFETY: between fork and exec the closure only makes a system call.
+        unsafe { command.pre_exec(detach) };
+        let started = crate::child::spawn(command).await;
+        let mut child = started.map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => {
                 "the program restic is not installed on the node".into()
             }
