@@ -6,7 +6,9 @@
 use super::super::disk::{self, Meta};
 use super::super::{State, Volumes};
 use super::{Armed, Refusal, snapshots};
+use parking_lot::Condvar;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::id::JobId;
 use wsw_api::time::{Nanos, SECOND};
@@ -40,6 +42,8 @@ pub(super) struct Shipping {
     /// Number of the connection that sends; 0 before the first.
     pub session: u64,
     pub is_connected: bool,
+    /// Wakes the idle thread of that connection, and none of another standby.
+    pub wake: Arc<Condvar>,
     /// Reason why the last attempt has failed, and the number of such failures.
     pub error: Option<String>,
     pub failures: u64,
@@ -73,6 +77,7 @@ impl Shipping {
             is_revoked: false,
             session: 0,
             is_connected: false,
+            wake: Arc::default(),
             error: None,
             failures: 0,
             earliest: now,
@@ -172,6 +177,7 @@ impl State {
             own.snapshot_asked = own.asked;
         }
         own.waiting_since.get_or_insert_with(lease::now);
+        own.wake.notify_all();
         Some(own.asked)
     }
 
@@ -245,7 +251,13 @@ impl State {
                 ));
             }
             (self.standbys.needed).insert(snapshots::directory_name(standby.id), now);
-            own.standby = standby;
+            if own.standby != standby {
+                own.standby = standby;
+                own.wake.notify_all();
+            }
+        }
+        for ended in known.values() {
+            ended.wake.notify_all();
         }
     }
 }
@@ -427,7 +439,6 @@ impl Volumes {
             }
             if ticket.map(|(id, _)| id) != id {
                 ticket = id.and_then(|id| Some((id, state.ask_standby(id, false)?)));
-                self.signals.changed.notify_all();
             }
             let is_confirmed = |(id, ticket)| {
                 (state.standbys.shipping.get(&id)).is_some_and(|it| it.done >= ticket)

@@ -117,7 +117,7 @@ impl State {
 impl Volumes {
     /// Takes the next step for each standby, and renews the fences. Returns the connections to keep. Blocking,
     /// and only to be called once the containers of an earlier daemon process are adopted.
-    pub fn keep_standbys(&self) -> Vec<Duty> {
+    pub fn keep_standbys(&self) -> BTreeSet<Duty> {
         let mut reports = self.keep_homes();
         for (name, found) in self.keep_replicas() {
             reports.entry(name).or_default().push(found);

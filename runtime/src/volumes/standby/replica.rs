@@ -64,6 +64,8 @@ pub(super) struct Record {
 /// What can be asked while the files change.
 pub(super) struct Status {
     pub home: Option<NodeId>,
+    /// Its volumes by the claims; none until a leader has sent those.
+    pub volumes: Vec<String>,
     /// The home has answered after the standby was dismissed.
     pub has_heard_home: bool,
     /// Time of the newest data; none without a copy, or after a pass could not be applied.
@@ -108,6 +110,7 @@ impl Replica {
         let record: Option<Record> = read(&path.join(RECORD)).ok().filter(|_| barred.is_some());
         let status = Status {
             home: record.as_ref().map(|it| it.home),
+            volumes: Vec::new(),
             has_heard_home: false,
             taken: record.as_ref().map(|it| it.taken),
             is_whole: record.as_ref().is_some_and(|it| it.pending.is_empty()),

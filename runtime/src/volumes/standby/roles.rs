@@ -57,16 +57,12 @@ impl Volumes {
     fn follow_claims(&self, claims: &[Arc<VolumeClaim>]) {
         let (state, now) = (&mut *self.lock(), lease::now());
         for claim in claims.iter().filter(|claim| state.claims.is_standby(claim)) {
-            if let Some(id) = claim.replication.id() {
-                let open = || Replica::open(&self.directory, id);
-                state
-                    .standbys
-                    .replicas
-                    .entry(id)
-                    .or_insert_with(open)
-                    .status
-                    .lock()
-                    .home = Some(claim.node);
+            if let Some(standby) = &claim.replication.standby {
+                let open = || Replica::open(&self.directory, standby.id);
+                let replica = state.standbys.replicas.entry(standby.id);
+                let mut status = replica.or_insert_with(open).status.lock();
+                status.home = Some(claim.node);
+                status.volumes.clone_from(&standby.volumes);
             }
         }
         let current = BTreeSet::from_iter(claims.iter().filter_map(|it| it.replication.id()));
@@ -184,10 +180,10 @@ impl Volumes {
     /// Returns the images of the tasks that would follow the volumes of a standby, by volume.
     pub fn standby_images(&self, id: JobId) -> Vec<(String, Vec<WantedImage>)> {
         let state = self.lock();
-        let is_own =
-            |name: &str| (state.claims.any(name)).is_some_and(|it| it.replication.id() == Some(id));
-        let own = state.images.iter().filter(|(name, _)| is_own(name));
-        own.map(|(name, images)| (name.clone(), images.clone()))
+        let replica = state.standbys.replicas.get(&id).into_iter();
+        let names = replica.flat_map(|it| it.status.lock().volumes.clone());
+        names
+            .filter_map(|name| state.images.get(&name).map(|images| (name, images.clone())))
             .collect()
     }
 

@@ -23,6 +23,8 @@ use wsw_shim_common::lease;
 const PAUSE_FACTOR: u32 = 50;
 /// Wait of a move for the connection of its standby.
 const PEER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest wait without a look at the clock: a wait does not count the time for which the machine is suspended.
+const MAX_WAIT: Duration = Duration::from_secs(10);
 
 /// One connection.
 struct Session<'a, R, W: Write> {
@@ -78,6 +80,7 @@ impl Volumes {
                 .get_mut(&id)
                 .ok_or(ErrorKind::NotFound)?;
             // The thread of the last connection ends.
+            own.wake.notify_all();
             self.signals.changed.notify_all();
             (own.session, own.is_connected) = (own.session + 1, true);
             (own.standby.clone(), own.session, own.unsuited_methods)
@@ -119,7 +122,6 @@ impl Volumes {
         let (mut state, begun) = (self.lock(), Instant::now());
         let ticket = state.ask_standby(id, true).ok_or_else(over)?;
         let failures = state.standbys.shipping.get(&id).map(|own| own.failures);
-        self.signals.changed.notify_all();
         loop {
             state.phase(moving).ok_or_else(over)?;
             match state.standbys.shipping.get(&id).ok_or_else(over)? {
@@ -193,8 +195,8 @@ impl<R: Read, W: Write> Session<'_, R, W> {
                     is_snapshot: due <= now || own.snapshot_asked > own.done,
                 });
             }
-            (self.volumes.signals.changed)
-                .wait_for(&mut state, Duration::from_nanos(due.since(now)));
+            let (wake, rest) = (own.wake.clone(), Duration::from_nanos(due.since(now)));
+            wake.wait_for(&mut state, rest.min(MAX_WAIT));
         }
     }
 
