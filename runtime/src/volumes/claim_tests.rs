@@ -35,7 +35,11 @@ fn take(volumes: &Volumes) -> Result<Volume> {
 }
 
 fn found(volumes: &Volumes) -> Vec<CopyState> {
-    volumes.reports().into_iter().map(|row| row.found).collect()
+    volumes
+        .reports(survey::Extent::All)
+        .into_iter()
+        .map(|row| row.found)
+        .collect()
 }
 
 /// A data root with the confirmed copy of `data`.
@@ -60,6 +64,21 @@ fn task_waits_for_the_confirmation() {
     );
     assert!(take(&volumes).unwrap().is_claimed);
     assert_eq!(found(&volumes), []);
+}
+
+#[test]
+fn short_survey_reads_only_volumes_that_differ_from_their_claims() {
+    let dir = confirmed();
+    let reported = |volumes: &Volumes| volumes.reports(survey::Extent::Unsettled).len();
+    assert_eq!(
+        reported(&opened(dir.path(), Some(claim(ClaimState::Reserved)))),
+        1
+    );
+    let volumes = opened(dir.path(), Some(claim(ClaimState::Confirmed)));
+    std::fs::remove_dir_all(dir.path().join("volumes/data")).unwrap();
+    assert_eq!(reported(&volumes), 0);
+    assert!(take(&volumes).is_err());
+    assert_eq!(reported(&volumes), 1);
 }
 
 #[tokio::test]

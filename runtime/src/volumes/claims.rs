@@ -1,10 +1,8 @@
 //! Volumes whose home is this node: their claims, compared with the disk.
 //!
-//! Owns: the claims that the leader has sent, the identity of a copy in `volume.json`, and the
-//! reports about differences.
+//! Owns: the claims that the leader has sent, and the identity of a copy in `volume.json`.
 //! Invariants: a confirmed volume is never created a second time. No task starts on a reserved one
 //! before the leader has confirmed it.
-//! Never: sends a report (the worker does).
 
 use super::disk::{self, Meta};
 use super::{Kind, State, Volumes};
@@ -12,51 +10,42 @@ use parking_lot::MutexGuard;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
 use wsw_api::NodeId;
 use wsw_api::id::JobId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::{
-    AtHome, ClaimState, CopyId, CopyState, MAX_REPORTS, StrayCopy, Survey, VolumeClaim,
-    VolumeReport, is_stray, settings,
+    AtHome, ClaimState, CopyId, CopyState, StrayCopy, VolumeClaim, is_stray, settings,
 };
-use wsw_archive::files;
 
-/// Interval at which claims are compared with the disk, and reports are repeated.
-const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
-/// The same without claims, for the deletion of old copies.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
-/// Rest after a pass over all claims, for each of them and at most. Changes gather meanwhile.
-const CLAIM_REST: Duration = Duration::from_micros(500);
-const MAX_REST: Duration = Duration::from_millis(250);
 /// Surveys that send an empty list of stray copies after one that was not: the leader may compare the
 /// first with a state that does not have the earlier list yet.
 const EMPTY_LISTS: u8 = 2;
 /// Wait of a task for its volume's confirmation. After it the task shows why it waits, and tries again.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause between two measurements of the sizes, as a multiple of the time that the last one took.
-const MEASUREMENT_PAUSE: u32 = 500;
-/// A size is reported when it has changed by this fraction: each report is a write to the Raft log.
-const SIZE_FRACTION: u64 = 16;
 
 /// See the module's documentation.
 #[derive(Default)]
 pub(super) struct Claims {
     /// This node.
-    node: NodeId,
+    pub(super) node: NodeId,
     /// None until a leader has sent them.
     table: Option<BTreeMap<String, Arc<VolumeClaim>>>,
     /// Until then, the copies that an earlier daemon process knew as claimed.
     remembered: BTreeMap<String, CopyId>,
     /// Copies that a user has removed, until their claims have ended.
     pub(super) removed: BTreeSet<CopyId>,
-    sizes: BTreeMap<CopyId, u64>,
-    next_measurement: Option<Instant>,
+    pub(super) sizes: BTreeMap<CopyId, u64>,
+    pub(super) next_measurement: Option<Instant>,
     /// Number of further surveys that send the list of stray copies, even an empty one.
     stray_lists: u8,
 }
 
 impl Claims {
+    pub(super) fn count(&self) -> u32 {
+        let count = self.table.as_ref().map_or(0, BTreeMap::len);
+        count.try_into().unwrap_or(u32::MAX)
+    }
+
     pub(super) fn all(&self) -> Vec<Arc<VolumeClaim>> {
         self.table
             .iter()
@@ -204,70 +193,7 @@ impl Volumes {
         self.lock().claims.remembered = claimed;
     }
 
-    /// Publishes the differences between claims and disk until it is dropped.
-    pub async fn survey(self, reports: watch::Sender<Survey>) {
-        let mut measurement: Option<tokio::task::JoinHandle<()>> = None;
-        loop {
-            let is_busy = {
-                let claims = &self.lock().claims;
-                claims.has_strays() || claims.table.as_ref().is_some_and(|all| !all.is_empty())
-            };
-            let interval = if is_busy {
-                SURVEY_INTERVAL
-            } else {
-                SWEEP_INTERVAL
-            };
-            tokio::select! {
-                () = self.signals.survey.notified() => {}
-                () = tokio::time::sleep(interval) => {}
-            }
-            let this = self.clone();
-            let survey = move || Survey {
-                reports: this.reports(),
-                strays: this.strays(),
-            };
-            let survey = files::blocking(survey).await.unwrap_or_default();
-            if survey != Survey::default() {
-                reports.send_replace(survey);
-            }
-            // Beside the survey, which tasks wait for.
-            if measurement.as_ref().is_none_or(|last| last.is_finished()) {
-                let this = self.clone();
-                measurement = Some(tokio::task::spawn_blocking(move || this.measure()));
-            }
-            self.rest().await;
-        }
-    }
-
-    /// Waits after a pass over all claims. With hundreds of them, a pass for each change would keep the
-    /// lock from everybody else.
-    pub(super) async fn rest(&self) {
-        let claims = self.lock().claims.table.as_ref().map_or(0, BTreeMap::len);
-        let rest = CLAIM_REST.saturating_mul(claims.try_into().unwrap_or(u32::MAX));
-        tokio::time::sleep(rest.min(MAX_REST)).await;
-    }
-
-    pub(super) fn reports(&self) -> Vec<VolumeReport> {
-        self.forget_ended_claims();
-        let claims = self.lock().claims.all();
-        let reports = claims.iter().filter_map(|claim| {
-            let found = self.inspect(&mut self.lock(), &claim.name);
-            let failed = |error: &Error| tracing::warn!(volume = claim.name, %error, "cannot confirm a volume");
-            let found = found.inspect_err(failed).ok().flatten();
-            let state = self.lock();
-            // A loss comes first, then leases and the progress of a move, which tasks wait for.
-            let (size, change) = match found.and_then(|(claim, found)| claim.report(found)) {
-                Some(report) if matches!(report.found, CopyState::Present { .. }) && claim.state == ClaimState::Confirmed => (Some(report), None),
-                report => (None, report),
-            };
-            let work = state.move_report(claim).into_iter().chain(state.backup_report(claim));
-            let mut progress = state.standbys.reports(&claim.name).into_iter().chain(work);
-            change.or_else(|| progress.find_map(|found| claim.report(found))).or(size)
-        });
-        reports.take(MAX_REPORTS).collect()
-    }
-
-    fn forget_ended_claims(&self) {
+    pub(super) fn forget_ended_claims(&self) {
         let claims = &mut self.lock().claims;
         let Some(table) = &claims.table else { return };
         let current: BTreeSet<CopyId> = table.values().map(|claim| claim.copy).collect();
@@ -284,32 +210,9 @@ impl Volumes {
         });
     }
 
-    fn measure(&self) {
-        self.expire();
-        let begun = Instant::now();
-        let claims = {
-            let claims = &self.lock().claims;
-            if claims.next_measurement.is_some_and(|at| at > begun) {
-                return;
-            }
-            let mut all = claims.all();
-            all.retain(|claim| claim.node == claims.node);
-            all
-        };
-        for claim in (claims.iter()).filter(|claim| claim.state == ClaimState::Confirmed) {
-            let bytes = disk::size(&self.data(&claim.name));
-            let is_close = |known: u64| known.abs_diff(bytes) <= known / SIZE_FRACTION;
-            if !claim.bytes.is_some_and(is_close) {
-                self.lock().claims.sizes.insert(claim.copy, bytes);
-            }
-        }
-        let pause = (begun.elapsed() * MEASUREMENT_PAUSE).max(SURVEY_INTERVAL / 2);
-        self.lock().claims.next_measurement = Some(Instant::now() + pause);
-    }
-
     /// Compares a volume with its claim, and marks it as the copy of an unconfirmed one. None if there
     /// is nothing to report.
-    fn inspect(
+    pub(super) fn inspect(
         &self,
         state: &mut State,
         name: &str,

@@ -26,6 +26,7 @@ mod restore;
 mod shadow;
 mod standby;
 mod strays;
+mod survey;
 mod transfer;
 mod usage;
 mod users;

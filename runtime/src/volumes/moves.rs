@@ -129,6 +129,7 @@ impl Volumes {
             if !moves.is_empty() || !backups.is_empty() {
                 return (moves, backups);
             }
+            self.rest().await;
             self.signals.moves.notified().await;
         }
     }
