@@ -208,7 +208,12 @@ impl Set {
             if template.is_some_and(|template| !template.spec.container.payloads.is_empty()) {
                 self.drop_unused_payloads();
             }
-            if !self.uses.keys().any(|(service, _)| *service == key.0) {
+            if self
+                .uses
+                .range((key.0, 0)..=(key.0, u64::MAX))
+                .next()
+                .is_none()
+            {
                 self.auths.remove(&key.0);
             }
         }

@@ -70,7 +70,9 @@ impl Tasks {
             return;
         }
         let (mut payloads, mut all) = (BTreeMap::new(), Dependencies::default());
+        let mut services = BTreeMap::new();
         for entry in self.kept() {
+            services.insert(entry.task.service, entry.task.offline);
             let templates = self.set.template(&entry.task).into_iter();
             let used = templates.flat_map(|template| &template.spec.container.payloads);
             let has_secrets = entry.task.offline == Offline::KeepWithSecrets;
@@ -78,7 +80,7 @@ impl Tasks {
                 payloads.extend(self.set.payloads.get_key_value(&own.id));
             }
         }
-        if self.kept().next().is_some() {
+        if !services.is_empty() {
             let table = self.context.networks.table();
             all.networks = TableChange {
                 complete: true,
@@ -92,10 +94,7 @@ impl Tasks {
                 .map(|volumes| volumes.claimed())
                 .unwrap_or_default();
         }
-        let services = self
-            .kept()
-            .map(|entry| (entry.task.service, entry.task.offline));
-        all.routes = self.context.gateway.kept(&services.collect());
+        all.routes = self.context.gateway.kept(&services);
         self.disk.keep(all);
     }
 
