@@ -1,4 +1,4 @@
-//! Polls a future until it waits for an event from outside.
+//! Decides how often a future is polled: until it waits for an event from outside, or only for its own events.
 //!
 //! An instance of WASI 0.3 wakes itself several times for each request. The runtime would put it at the
 //! end of its queue each time, where its next request waits for all other connections.
