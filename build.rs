@@ -20,8 +20,13 @@ fn main() {
         link_with("-Wl,--allow-shlib-undefined");
     }
     if variable("PROFILE") == "release" && links_with_lld() {
-        // Both make the binary smaller. The first merges identical functions.
+        // All make the binary smaller. The first merges identical functions.
         link_with("-Wl,--icf=all");
+        if variable("CARGO_CFG_TARGET_ARCH") == "arm" {
+            // Also merges constants and tables for unwinding, and so the functions that differ only in those: a
+            // tenth of the binary. Two immutable statics with the same content may then have one address.
+            link_with("-Wl,--ignore-data-address-equality");
+        }
         if old_glibc.is_none() && glibc_version() >= Some(PACKED_RELOCATIONS) {
             link_with("-Wl,-z,pack-relative-relocs");
         }
