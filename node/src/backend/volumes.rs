@@ -52,12 +52,15 @@ impl VolumeStore for DaemonBackend {
     async fn volume_transfer(&self, transfer: Transfer, client: RawStream) {
         // Before that, volumes of running containers and tasks seem to be unused.
         self.execs_adopted().await;
-        let (input, output) = tokio::io::split(client);
-        let (mut input, mut output) = (SyncIoBridge::new(input), SyncIoBridge::new(output));
+        let runtime = tokio::runtime::Handle::current();
         let (volumes, (done, ended)) = (self.node.runtime.volumes().clone(), oneshot::channel());
         // A thread of its own, which the daemon's exit does not wait for.
         let thread = std::thread::Builder::new().name("wsw-transfer".into());
         let started = thread.spawn(move || {
+            // A stream from another node needs the runtime until it is dropped.
+            let _context = runtime.enter();
+            let (input, output) = tokio::io::split(client);
+            let (mut input, mut output) = (SyncIoBridge::new(input), SyncIoBridge::new(output));
             let served = volumes.transfer(&transfer, &mut input, &mut output);
             // Closing a connection with unread bytes could discard the last reply.
             let closed = served
