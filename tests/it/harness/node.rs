@@ -481,7 +481,9 @@ fn summary(tasks: &[Value]) -> String {
 
 impl Drop for Node {
     fn drop(&mut self) {
-        if std::thread::panicking() {
+        // A daemon survives the panic of a task or thread, so a test may not have noticed it.
+        let has_panicked = self.log().contains(" panicked at ");
+        if std::thread::panicking() || has_panicked {
             self.remains.keep_evidence();
         }
         if let Some(mut child) = self.daemon.take() {
@@ -489,5 +491,9 @@ impl Drop for Node {
             let _ = child.wait();
         }
         self.remains.remove();
+        assert!(
+            !has_panicked || std::thread::panicking(),
+            "the daemon has panicked"
+        );
     }
 }
