@@ -5,14 +5,16 @@
 //! Invariant: a seed decides the commands, whatever their results are.
 
 mod commands;
+mod long;
 mod operator;
+mod usage;
 mod users;
 
 use crate::harness::overlay::tun;
 use crate::harness::programs::programs;
 use crate::harness::{Prerequisite::Program, Root, require, sized};
 use commands::{COMMANDS, Command, FAULTS};
-use operator::Operator;
+use operator::{Operator, Swarm};
 use wsw_test_support::corrupt::Mutator;
 
 /// The first commands of this seed give services new names, and prune after a node has left.
@@ -32,16 +34,13 @@ fn choose(commands: &[Command], dice: &mut Mutator) -> Command {
     *commands.iter().find(is_hit).expect("the weights add up")
 }
 
-/// Returns the numbers of acknowledged commits and uploads.
-fn play(seed: u64, length: u64) -> [u64; 2] {
-    println!("WSW_OPERATOR_SEED={seed} WSW_OPERATOR_COMMANDS={length}");
-    let mut dice = Mutator::new(seed);
-    let mut operator = Operator::start();
+/// Types random commands, and ends with a running application.
+fn type_commands(operator: &mut Operator, dice: &mut Mutator, length: u64) {
     for done in 1..=length {
         operator.dice = Mutator::new(dice.number());
-        let ((_, fault), (_, command)) = (choose(FAULTS, &mut dice), choose(COMMANDS, &mut dice));
-        fault(&mut operator);
-        command(&mut operator);
+        let ((_, fault), (_, command)) = (choose(FAULTS, dice), choose(COMMANDS, dice));
+        fault(operator);
+        command(operator);
         operator.look();
         if done % REPAIR_INTERVAL == 0 || done == length {
             operator.compare_problems();
@@ -49,6 +48,13 @@ fn play(seed: u64, length: u64) -> [u64; 2] {
             operator.compare_problems();
         }
     }
+}
+
+/// Returns the numbers of acknowledged commits and uploads.
+fn play(seed: u64, length: u64) -> [u64; 2] {
+    println!("WSW_OPERATOR_SEED={seed} WSW_OPERATOR_COMMANDS={length}");
+    let mut operator = Operator::start(Swarm::Small);
+    type_commands(&mut operator, &mut Mutator::new(seed), length);
     // What two servers have done to the files shows after a restart.
     operator.restart_database();
     operator.clients.each_ref().map(|client| client.total())

@@ -3,7 +3,7 @@
 //! To add a command: a function, and its row in [`COMMANDS`]. It may be refused. One that is meant to
 //! replace data tells the volume's client, as `restore` does.
 
-use super::operator::{File, NAMES, Operator, PATIENCE, Service, VOLUMES};
+use super::operator::{File, NAMES, Operator, PATIENCE, Service, Swarm, VOLUMES, WORKERS};
 use crate::harness::git::{GitServer, Repository};
 use crate::harness::project::FAST;
 use crate::harness::{WAIT_TIMEOUT, run, until, within};
@@ -231,7 +231,7 @@ fn scale(it: &mut Operator) {
 }
 
 fn prune(it: &mut Operator) {
-    for node in 0..3 {
+    for node in it.numbers() {
         it.type_on(node, "container prune -f", PATIENCE);
         it.type_on(node, "volume prune -af", PATIENCE);
     }
@@ -239,7 +239,7 @@ fn prune(it: &mut Operator) {
 
 /// Chooses a node; those with volumes more often.
 fn node(it: &mut Operator) -> usize {
-    let (volume, any) = (it.dice.below(2), it.dice.below(3));
+    let (volume, any) = (it.dice.below(2), it.dice.below(it.numbers().len()));
     [it.holder(volume), any][it.dice.below(3) / 2]
 }
 
@@ -253,7 +253,8 @@ fn drain(it: &mut Operator) {
 
 fn move_volume(it: &mut Operator) {
     let volume = it.dice.below(2);
-    let target = (it.holder(volume) + 1 + it.dice.below(2)) % 3;
+    let count = it.numbers().len();
+    let target = (it.holder(volume) + 1 + it.dice.below(count - 1)) % count;
     let (id, patience) = (it.node(target).id(), patience(it));
     it.type_on(
         0,
@@ -276,10 +277,10 @@ fn promote(it: &mut Operator) {
     let claim = claims
         .iter()
         .find(|claim| claim["Name"] == name && claim["Standby"]["State"] == "current");
-    let number = |id: &serde_json::Value| (0..3).find(|node| *id == it.node(*node).id());
+    let number = |id: &serde_json::Value| it.numbers().find(|node| *id == it.node(*node).id());
     let nodes =
         claim.and_then(|claim| number(&claim["NodeID"]).zip(number(&claim["Standby"]["NodeID"])));
-    let Some((home, standby)) = nodes.filter(|(home, _)| *home > 0) else {
+    let Some((home, standby)) = nodes.filter(|(home, _)| *home >= it.first_victim().max(1)) else {
         return;
     };
     let on_all = |it: &Operator, verb: &str| {
@@ -321,7 +322,7 @@ fn promote(it: &mut Operator) {
 }
 
 fn leave_and_join(it: &mut Operator) {
-    let worker = node(it).max(1);
+    let worker = node(it).clamp(1, WORKERS);
     let old = it.node(worker).id();
     it.net.heal();
     it.leave_and_join(worker);
@@ -353,7 +354,7 @@ fn back_up_volume(it: &mut Operator, volume: usize) {
 
 /// A restore does not wait for a home that is cut off, whose task would acknowledge further writes.
 fn restore(it: &mut Operator) {
-    let (volume, node) = (it.dice.below(2), it.dice.below(3));
+    let (volume, node) = (it.dice.below(2), it.dice.below(it.numbers().len()));
     it.gather_nodes();
     if it.snapshots[volume].is_none() {
         back_up_volume(it, volume);
@@ -379,7 +380,7 @@ fn back_up_swarm(it: &mut Operator) {
 }
 
 fn restore_swarm(it: &mut Operator) {
-    let Some(file) = &it.backup else {
+    let Some(file) = it.backup.as_ref().filter(|_| it.swarm == Swarm::Small) else {
         return back_up_swarm(it);
     };
     it.type_on(0, "swarm leave --force", WAIT_TIMEOUT).ok();
@@ -393,20 +394,20 @@ fn restore_swarm(it: &mut Operator) {
 
 /// It lasts until the end of the next command.
 fn cut(it: &mut Operator) {
-    let worker = node(it).max(1);
-    it.note(&format!("node {worker} is cut off"));
-    it.net.isolate(worker);
+    let node = node(it).max(1);
+    it.note(&format!("node {node} is cut off"));
+    it.net.isolate(node);
 }
 
 fn kill_daemon(it: &mut Operator) {
-    let node = node(it);
+    let node = node(it).max(it.first_victim());
     it.note(&format!("the daemon of node {node} is killed"));
     it.node_mut(node).kill();
     it.node_mut(node).restart();
 }
 
 fn lose_power(it: &mut Operator) {
-    let node = node(it);
+    let node = node(it).max(it.first_victim());
     it.note(&format!("node {node} loses power"));
     it.node_mut(node).lose_power();
     it.node_mut(node).restart();

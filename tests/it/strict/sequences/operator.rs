@@ -11,6 +11,7 @@ use crate::harness::{
 };
 use serde_json::Value;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use wsw_test_support::corrupt::Mutator;
@@ -102,8 +103,20 @@ volumes:
     }
 }
 
+/// Node 0 is a manager, and [`WORKERS`] follow it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Swarm {
+    Small,
+    /// It has two more managers. It is never restored, and the daemons of nodes 0 and 1 never restart, which
+    /// would hide their leaks.
+    Lasting,
+}
+
+pub const WORKERS: usize = 2;
+
 /// See the module's documentation.
 pub struct Operator {
+    pub swarm: Swarm,
     /// Those of [`VOLUMES`].
     pub clients: [Writes; 2],
     tasks: Watch,
@@ -144,9 +157,9 @@ fn check_tasks(socket: &Path) -> Result<(), String> {
 }
 
 impl Operator {
-    /// Starts three nodes and the application. Its volumes begin on workers, which can leave.
-    pub fn start() -> Self {
-        let net = Net::of(3);
+    /// Starts the nodes and the application. Its volumes do not begin on node 0, which cannot leave.
+    pub fn start(swarm: Swarm) -> Self {
+        let net = Net::of(WORKERS + if swarm == Swarm::Small { 1 } else { 3 });
         let cluster = Cluster::on(&net);
         cluster.set_heartbeat("2s");
         shop::load_database(&cluster);
@@ -159,6 +172,7 @@ impl Operator {
         let files = Writes::files((0..NAMES).map(server).collect(), "/keep/");
         let sockets: Vec<PathBuf> = cluster.nodes().map(Node::socket).collect();
         let operator = Self {
+            swarm,
             clients: [Writes::rows(&cluster), files],
             tasks: Watch::start(move || sockets.iter().try_for_each(|it| check_tasks(it))),
             users: Users::create(&cluster.manager),
@@ -179,12 +193,23 @@ impl Operator {
         operator.project.deploy(&operator.cluster.manager).ok();
         operator.clients.iter().for_each(Writes::goes_on);
         (operator.cluster).set_availability(&operator.cluster.manager, "active");
+        for node in &operator.cluster.workers[WORKERS..] {
+            operator.wsw(&format!("node promote {}", node.id())).ok();
+        }
         operator
     }
 
-    /// Node 0 is the manager.
+    pub fn numbers(&self) -> Range<usize> {
+        0..self.net.hosts.len()
+    }
+
+    /// Lowest number of the nodes whose daemons may be killed.
+    pub fn first_victim(&self) -> usize {
+        if self.swarm == Swarm::Small { 0 } else { 2 }
+    }
+
     pub fn node(&self, number: usize) -> &Node {
-        self.cluster.nodes().nth(number).expect("there are three")
+        self.cluster.nodes().nth(number).expect("it exists")
     }
 
     pub fn node_mut(&mut self, number: usize) -> &mut Node {
@@ -251,7 +276,7 @@ impl Operator {
 
     /// Node with the newest data of a volume.
     pub fn holder(&self, volume: usize) -> usize {
-        (0..3)
+        self.numbers()
             .max_by_key(|node| self.size(*node, volume))
             .unwrap_or_default()
     }
@@ -302,7 +327,7 @@ impl Operator {
     /// Makes all nodes ready and active members.
     pub fn gather_nodes(&self) {
         self.net.heal();
-        for number in 0..3 {
+        for number in self.numbers() {
             until("a ready node", || {
                 let (id, nodes) = (self.node(number).id(), self.list("/nodes"));
                 match nodes.iter().find(|node| node["ID"] == id) {
