@@ -20,13 +20,9 @@ fn main() {
         link_with("-Wl,--allow-shlib-undefined");
     }
     if variable("PROFILE") == "release" && links_with_lld() {
-        // All make the binary smaller. The first merges identical functions.
+        // Both make the binary smaller. The first merges identical functions. Do not extend it to data with
+        // `--ignore-data-address-equality`: on armhf, lld then merges references to different strings.
         link_with("-Wl,--icf=all");
-        if variable("CARGO_CFG_TARGET_ARCH") == "arm" {
-            // Also merges constants and tables for unwinding, and so the functions that differ only in those: a
-            // tenth of the binary. Two immutable statics with the same content may then have one address.
-            link_with("-Wl,--ignore-data-address-equality");
-        }
         if old_glibc.is_none() && glibc_version() >= Some(PACKED_RELOCATIONS) {
             link_with("-Wl,-z,pack-relative-relocs");
         }

@@ -183,6 +183,9 @@ fn worker_only_build_runs_tasks_and_names_what_it_lacks() {
     );
 
     let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    manager.create_secret("word", "x");
+    let create = "service create --name mounting --secret word --constraint node.role==worker";
+    manager.line_with(create, &[&[&guest_path("tick")]]).ok();
     let is_refused = |run: Run, words: &str| {
         let error = run.failed();
         assert!(error.contains(words), "{error}");
