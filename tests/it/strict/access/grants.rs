@@ -231,8 +231,9 @@ fn a_failed_release_restores_a_service_without_its_grant(kind: Kind) {
     let ana = team.user("ana --role deploy --stack shop");
     team.line("stack grant shop --port 8080").ok();
     let old = format!("image: {}, ports: ['8080:80'], deploy: *fast", team.image());
-    // Another mode replaces the service.
-    let new = format!("{}, deploy: {{<<: *fast, mode: global}}", kind.failing());
+    // Another mode replaces the service. On a busy machine a task fails only after a short monitor has ended.
+    let settings = "{<<: *fast, mode: global, update_config: {monitor: 1m}}";
+    let new = format!("{}, deploy: {settings}", kind.failing());
     let file = |keys| format!("services: {{web: {{{keys}, stop_grace_period: 0s}}}}");
     deploy(&ana, "shop", &file(old)).ok();
     team.line("stack revoke shop --port 8080").ok();
