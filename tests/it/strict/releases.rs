@@ -342,7 +342,15 @@ fn same_stack(node: &Node, recorded: &ReleaseOutput) {
         let expected = chosen(recorded.rows(command));
         // The stored schedule has been due since the New Year after the release.
         let due = "; backup failed: there is no directory /srv/backups";
-        let listed = || chosen(rows(&node.line(command).ok().replace(due, "")));
+        let listed = || {
+            chosen(rows(
+                &node
+                    .line(command)
+                    .ok()
+                    .replace(due, "")
+                    .replace(" (overdue)", ""),
+            ))
+        };
         until_value(command, listed, |found| *found == expected);
     }
 }
