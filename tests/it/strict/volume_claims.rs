@@ -77,6 +77,13 @@ fn lost_volume_needs_a_person(workload: Workload) {
     manager.line_with("volume claim -f", &[&claim[2..]]).ok();
     cluster.workers[1].wait_starts("data", 1);
     manager.wait_claims(STATUS, "data ready");
+
+    // A task that runs has to leave the deleted directory.
+    manager.wait_running("db", 1);
+    std::fs::remove_dir_all(cluster.workers[1].data_root().join("volumes/data")).unwrap();
+    manager.wait_claims(STATUS, "data lost");
+    manager.line_with("volume claim -f", &[&claim[2..]]).ok();
+    cluster.workers[1].wait_starts("data", 1);
 }
 
 #[test]

@@ -15,6 +15,7 @@ use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, VolumeId};
 use wsw_api::mount::volume_name;
+use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::Time;
 use wsw_api::volume::{ClaimState, Kinship, MAX_CLAIMS, Repository, StrayCopy, VolumeClaim};
 
@@ -97,7 +98,26 @@ pub(super) fn claim(
     claim.replication = old.replication;
     claim.replication.restart(None);
     let change = Change::PutVolumeClaim(Arc::new(claim));
-    Ok(done(vec![Guard::NodeExists(node)], change))
+    let mut decision = done(vec![Guard::NodeExists(node)], change);
+    // They still have the lost directory. With another home, the planner replaces them.
+    if old.state == ClaimState::Lost && old.node == node {
+        decision.changes.extend(stop_running_tasks(view, name));
+    }
+    Ok(decision)
+}
+
+fn stop_running_tasks(view: &Store, volume: &str) -> Option<Change> {
+    let runs_on_it = |task: &&Arc<Task>| {
+        let mounted = volumes::Mounted::of_task(view, task);
+        task.desired.wants_run()
+            && matches!(task.status.state, TaskState::Starting | TaskState::Running)
+            && mounted.is_some_and(|it| it.names(task.slot).any(|name| name == volume))
+    };
+    let services = view.volume_users(volume);
+    let tasks = services.iter().flat_map(|id| view.tasks_of_service(id));
+    let tasks = Vec::from_iter(tasks.filter(runs_on_it).map(|task| task.id));
+    let desired = DesiredState::Shutdown;
+    (!tasks.is_empty()).then_some(Change::SetDesired { desired, tasks })
 }
 
 /// Converts the result of the planner's rules for one kind of work.

@@ -255,6 +255,21 @@ fn lost_volume_waits_for_a_person() {
 }
 
 #[test]
+fn claim_replaces_a_task_only_if_its_directory_is_lost() {
+    let (mut world, id) = database();
+    claim_on(&mut world, 1);
+    report(&mut world, "data", PRESENT);
+    report(&mut world, "data", CopyState::Missing);
+    world.settle();
+    assert_eq!(world.show(id), "1 n1 running running\n");
+    claim_on(&mut world, 1);
+    assert_eq!(
+        world.show(id),
+        "1 n1 shutdown shutdown\n1 n1 running running\n"
+    );
+}
+
+#[test]
 fn running_task_follows_a_new_claim() {
     let (mut world, id) = database();
     claim_on(&mut world, 2);
