@@ -98,3 +98,19 @@ fn standalone_containers_join_networks_of_the_swarm() {
         }
     });
 }
+
+#[test]
+fn overlay_network_avoids_the_subnet_of_a_bridge_network() {
+    require!(Root, tun());
+    let net = Net::of(2);
+    let cluster = Cluster::on(&net);
+    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    worker.line("network create --subnet 10.0.1.0/24 near").ok();
+    until("the worker's report", || {
+        let node = manager.wsw(&["node", "inspect", &worker.id()]).ok();
+        node.contains("10.0.1.0/24").then_some(()).ok_or(node)
+    });
+    manager.line("network create -d overlay far").ok();
+    let network = manager.json("/networks/far");
+    assert_eq!(network["IPAM"]["Config"][0]["Subnet"], "10.0.2.0/24");
+}

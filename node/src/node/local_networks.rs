@@ -28,6 +28,10 @@ pub async fn create(node: &Node, spec: NetworkSpec) -> Result<LocalNetwork> {
     let id = NetworkId::from_bytes(rand::random());
     let made = node.runtime.create_network(id, host::now(), spec).await?;
     emit(node, Action::Create, &made);
+    // New overlay networks avoid its subnet.
+    if let Some(worker) = node.worker() {
+        worker.describe().await;
+    }
     Ok(LocalNetwork::clone(&made))
 }
 

@@ -33,6 +33,11 @@ const fn pool([a, b, c, d]: [u8; 4], prefix: u8) -> Pool {
     }
 }
 
+/// True for a network in the default ranges.
+pub(crate) fn is_default(subnet: &Subnet) -> bool {
+    DEFAULT.iter().any(|pool| pool.range.includes(subnet))
+}
+
 /// Parses an IPv4 network by its first address: `10.128.4.0/22`. The default length is [`PREFIX`].
 pub(crate) fn parse_subnet(text: &str) -> Option<Subnet> {
     let (base, prefix) = match text.trim().split_once('/') {

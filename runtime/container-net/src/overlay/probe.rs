@@ -1,6 +1,7 @@
 //! Requirements of overlay networks on a node, and the address ranges that they should avoid.
 
 use crate::kernel::tables;
+use crate::pools;
 use std::fs;
 use std::path::Path;
 use wsw_api::subnet::Subnet;
@@ -23,30 +24,30 @@ pub(super) fn missing() -> Option<String> {
 
 /// Names of interfaces to containers and virtual machines of this node begin with these. Their routes
 /// come and go, and lead to nothing that a container would need.
-const LOCAL_INTERFACES: [&str; 6] = ["wsw", "docker", "br-", "veth", "cni", "virbr"];
+const LOCAL_INTERFACES: [&str; 5] = ["wsw", "docker", "veth", "cni", "virbr"];
+/// Prefix of the interfaces of bridge networks. A container can be in one of them and in an overlay network.
+const BRIDGE: &str = "br-";
 
-/// Returns the node's routes, separated by commas, without default routes and those to containers.
+/// Returns the node's routes, separated by commas, without default routes. Of those to containers it has
+/// only the bridge networks outside the default ranges, and these come last.
 pub fn routes() -> String {
     let table = fs::read_to_string("/proc/net/route").unwrap_or_default();
     parse(&table)
 }
 
 fn parse(table: &str) -> String {
-    let mut routes: Vec<Subnet> = tables::routes(table)
-        .filter(|(interface, _)| {
-            !LOCAL_INTERFACES
-                .iter()
-                .any(|local| interface.starts_with(local))
-        })
-        .map(|(_, subnet)| subnet)
-        .filter(|subnet| subnet.prefix() >= SHORTEST_PREFIX)
+    let is_local = |name: &str| LOCAL_INTERFACES.iter().any(|local| name.starts_with(local));
+    let mut routes: Vec<(bool, Subnet)> = tables::routes(table)
+        .filter(|(interface, subnet)| !is_local(interface) && subnet.prefix() >= SHORTEST_PREFIX)
+        .map(|(interface, subnet)| (interface.starts_with(BRIDGE), subnet))
+        .filter(|(is_bridge, subnet)| !(*is_bridge && pools::is_default(subnet)))
         .collect();
     routes.sort_unstable();
     routes.dedup();
     let texts: Vec<String> = routes
         .iter()
         .take(MAX_ROUTES)
-        .map(ToString::to_string)
+        .map(|(_, subnet)| subnet.to_string())
         .collect();
     texts.join(",")
 }
@@ -57,7 +58,7 @@ mod tests {
     use std::net::IpAddr;
 
     #[test]
-    fn lists_routes_without_default_and_bridge() {
+    fn lists_the_routes_that_overlay_networks_avoid() {
         let line = |interface: &str, subnet: &str| {
             let subnet: Subnet = subnet.parse().unwrap();
             let IpAddr::V4(base) = subnet.base() else {
@@ -76,7 +77,9 @@ mod tests {
                 + &line("eth0", "10.20.0.0/16")
                 + &line("vpn", "10.20.0.0/16")
                 + &line("vpn", "128.0.0.0/1")
+                + &line("br-1", "172.18.0.0/22")
+                + &line("br-2", "10.0.1.0/24")
                 + &line("wsw1", "172.17.0.0/22");
-        assert_eq!(parse(&table), "10.20.0.0/16,192.168.1.0/24");
+        assert_eq!(parse(&table), "10.20.0.0/16,192.168.1.0/24,10.0.1.0/24");
     }
 }
