@@ -313,8 +313,13 @@ impl Volumes {
                 "this node has another copy of volume {name} than the swarm expects; see `wsw volume ls --cluster`, and choose one with `wsw volume claim`"
             )));
         }
+        let claim = state.claims.get(name);
+        let remedy = match claim.and_then(|claim| claim.replication.node()) {
+            Some(_) => "use its standby with `wsw volume promote`",
+            None => "accept the loss with `wsw volume claim`",
+        };
         Err(Error::Waiting(format!(
-            "this node has lost the data of volume {name}; restore {}, or accept the loss with `wsw volume claim`",
+            "this node has lost the data of volume {name}; restore {}, or {remedy}",
             self.directory.join(name).display()
         )))
     }

@@ -42,6 +42,8 @@ pub(super) struct Shipping {
     /// Number of the connection that sends; 0 before the first.
     pub session: u64,
     pub is_connected: bool,
+    /// Time at which that connection has replaced an earlier one.
+    pub reconnected: Option<Time>,
     /// Wakes the idle thread of that connection, and none of another standby.
     pub wake: Arc<Condvar>,
     /// Reason why the last attempt has failed, and the number of such failures.
@@ -77,6 +79,7 @@ impl Shipping {
             is_revoked: false,
             session: 0,
             is_connected: false,
+            reconnected: None,
             wake: Arc::default(),
             error: None,
             failures: 0,
@@ -102,7 +105,16 @@ impl Shipping {
         }
     }
 
-    fn too_slow(&self) -> String {
+    /// Age of a snapshot above which the standby is behind.
+    const fn limit(&self) -> Nanos {
+        (self.standby.interval.saturating_mul(BEHIND_INTERVALS)).saturating_add(BEHIND_DELAY)
+    }
+
+    /// Returns the reason for a late snapshot.
+    fn delay(&self, now: Time) -> String {
+        if (self.reconnected).is_some_and(|at| now.since(at) <= self.limit()) {
+            return "it is catching up after an interruption".into();
+        }
         let advice = match self.copies_in_pause {
             true => "; on Btrfs or XFS they need no copy during the pause",
             false => "",
@@ -112,15 +124,13 @@ impl Shipping {
 
     /// Returns the state of the standby's copy; none if this process does not know it yet.
     fn progress(&self, unfenceable: Option<&str>, now: Time) -> Option<StandbyProgress> {
-        let limit =
-            (self.standby.interval.saturating_mul(BEHIND_INTERVALS)).saturating_add(BEHIND_DELAY);
         let behind = match (&self.error, self.lease.snapshot) {
             (Some(error), _) => Some(error.clone()),
             (None, None) if self.is_connected || now.since(self.begun) < BEHIND_DELAY => {
                 return None;
             }
             (None, None) => Some("it does not connect to the home".to_owned()),
-            (None, Some(last)) => (now.since(last) > limit).then(|| self.too_slow()),
+            (None, Some(last)) => (now.since(last) > self.limit()).then(|| self.delay(now)),
         };
         let unfenced = |window| {
             let setback = self.setback.as_ref().map(|(_, why)| why.as_str());
@@ -128,7 +138,7 @@ impl Shipping {
                 self.lease.requested.is_some() && self.lease.health(window, now) != Health::Steady;
             let why = unfenceable.or(setback).or(self.refusal.as_deref());
             why.map(str::to_owned)
-                .or_else(|| is_late.then(|| self.too_slow()))
+                .or_else(|| is_late.then(|| self.delay(now)))
         };
         Some(match (behind, self.standby.window.and_then(unfenced)) {
             (Some(why), _) => StandbyProgress::Behind(why),
@@ -463,5 +473,34 @@ impl Volumes {
             }
         };
         tokio::time::timeout(limit, wait).await.is_ok()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn snapshots_are_blamed_only_when_the_standby_has_had_time_to_catch_up() {
+        let standby = Standby {
+            id: JobId::default(),
+            node: wsw_api::NodeId::default(),
+            volumes: Vec::new(),
+            interval: SECOND,
+            pause: SECOND,
+            window: None,
+            templates: 0,
+        };
+        let at = |seconds| Time::default().after(seconds * SECOND);
+        let mut own = Shipping::new(standby, at(0));
+        own.lease.confirm(at(0), at(0));
+        own.reconnected = Some(at(100));
+        for (seconds, reason) in [
+            (101, "it is catching up after an interruption"),
+            (200, "its snapshots take too long"),
+        ] {
+            let behind = StandbyProgress::Behind(reason.into());
+            assert_eq!(own.progress(None, at(seconds)), Some(behind));
+        }
     }
 }

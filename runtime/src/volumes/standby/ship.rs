@@ -82,6 +82,7 @@ impl Volumes {
             // The thread of the last connection ends.
             own.wake.notify_all();
             self.signals.changed.notify_all();
+            own.reconnected = own.lease.snapshot.map(|_| lease::now());
             (own.session, own.is_connected) = (own.session + 1, true);
             (own.standby.clone(), own.session, own.unsuited_methods)
         };
