@@ -378,7 +378,9 @@ impl Node {
         if let Ok(manager) = self.manager() {
             description.problems.extend(manager.warnings());
         }
-        if !cfg!(feature = "compiler") {
+        // A worker is meant to get its code from the managers.
+        let is_worker = self.worker().is_some() && self.manager().is_err();
+        if !cfg!(feature = "compiler") && !is_worker {
             description.problems.push(NO_COMPILER.to_owned());
         }
         description
