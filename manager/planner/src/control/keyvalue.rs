@@ -98,8 +98,11 @@ pub(super) fn write(view: &Store, node: NodeId, batch: &Batch) -> Result<Decisio
 /// Sets or removes a value for an operator.
 pub(super) fn set(view: &Store, key: &Key, value: Option<&Value>) -> Result<Decision> {
     let mut edit = Edit::new(view)?;
-    wsw_api::mount::volume_name(&key.store)
-        .map_err(|why| Error::invalid(format!("store: {why}")))?;
+    wsw_api::mount::volume_name(&key.store).map_err(|_| {
+        Error::invalid(
+            "store: a name has 2 to 255 letters, digits and characters of \"_.-\", and begins with a letter or digit",
+        )
+    })?;
     let operation = Operation {
         bucket: key.bucket.clone(),
         key: key.key.clone(),
