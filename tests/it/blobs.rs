@@ -1,7 +1,7 @@
 //! Transfer of image blobs between nodes without a registry: an image on one node reaches all
 //! others, which also serve it to each other.
 
-use crate::harness::{Cluster, Node, guest, image_tar, large_guest, until};
+use crate::harness::{Cluster, Node, guest, image_tar, large_guest, until, until_value};
 use std::path::{Path, PathBuf};
 
 /// Large enough that transfers overlap and compete for the limited number of concurrent uploads.
@@ -43,42 +43,63 @@ fn blob(node: &Node) -> PathBuf {
 
 #[test]
 fn nodes_pass_a_managers_image_on() {
-    let cluster = Cluster::of(6);
-    let archive = image_tar(
-        cluster.manager.directory(),
-        "large",
-        &large_guest(cluster.manager.directory(), BYTES, 1),
-    );
-    load(&cluster.manager, &archive);
-    cluster
-        .manager
-        .line("service create -q -d --name all --mode global large:latest")
+    let cluster = Cluster::of(2);
+    let (manager, first) = (&cluster.manager, &cluster.workers[0]);
+    let module = large_guest(manager.directory(), BYTES, 1);
+    load(manager, &image_tar(manager.directory(), "large", &module));
+    let run_on = |name: &str, worker: &Node| {
+        let on = format!("--constraint node.id=={}", worker.id());
+        (manager.line(&format!(
+            "service create -qd --name {name} {on} large:latest"
+        )))
         .ok();
-    cluster.manager.wait_running("all", 7);
-    // An upload is logged when its connection closes.
-    let (first, others) = until("all uploads to be over", || {
-        let (first, others): (u64, Vec<u64>) = (
-            given(&cluster.manager),
-            cluster.workers.iter().map(given).collect(),
-        );
-        if first + others.iter().sum::<u64>() >= 6 * BYTES as u64 {
-            Ok((first, others))
-        } else {
-            Err(format!("{first} {others:?}"))
-        }
-    });
-    eprintln!("the manager gave {first} bytes, the workers {others:?}");
-    assert!(
-        first < 5 * BYTES as u64,
-        "{first} {others:?}: those that have it give it on"
-    );
-    for worker in &cluster.workers {
-        assert!(worker.log().contains("image copied from another node"));
-    }
+        manager.wait_running(name, 1);
+    };
+    run_on("first", first);
+    std::fs::remove_file(blob(manager)).unwrap();
+    run_on("second", &cluster.workers[1]);
+    until_value("the upload", || given(first), |sent| *sent >= BYTES as u64);
 }
 
 mod long {
     use super::*;
+
+    /// On a starved machine the workers ask one after the other, and the manager is never busy.
+    #[test]
+    fn busy_manager_leaves_uploads_to_workers() {
+        let cluster = Cluster::of(6);
+        let archive = image_tar(
+            cluster.manager.directory(),
+            "large",
+            &large_guest(cluster.manager.directory(), BYTES, 1),
+        );
+        load(&cluster.manager, &archive);
+        cluster
+            .manager
+            .line("service create -q -d --name all --mode global large:latest")
+            .ok();
+        cluster.manager.wait_running("all", 7);
+        // An upload is logged when its connection closes.
+        let (first, others) = until("all uploads to be over", || {
+            let (first, others): (u64, Vec<u64>) = (
+                given(&cluster.manager),
+                cluster.workers.iter().map(given).collect(),
+            );
+            if first + others.iter().sum::<u64>() >= 6 * BYTES as u64 {
+                Ok((first, others))
+            } else {
+                Err(format!("{first} {others:?}"))
+            }
+        });
+        eprintln!("the manager gave {first} bytes, the workers {others:?}");
+        assert!(
+            first < 5 * BYTES as u64,
+            "{first} {others:?}: those that have it give it on"
+        );
+        for worker in &cluster.workers {
+            assert!(worker.log().contains("image copied from another node"));
+        }
+    }
 
     #[test]
     fn all_nodes_find_a_workers_image_by_name() {
