@@ -7,7 +7,7 @@ use super::usage::Usage;
 use super::{SEED, number, type_commands};
 use crate::harness::overlay::tun;
 use crate::harness::programs::programs;
-use crate::harness::{Prerequisite::Program, Root, require, until, until_value};
+use crate::harness::{Prerequisite::Program, Root, require, run, until, until_value};
 use std::time::{Duration, Instant};
 use wsw_test_support::corrupt::Mutator;
 
@@ -19,8 +19,8 @@ const ROUND: u64 = 20;
 /// when it first needs them.
 fn warm_up(operator: &Operator) {
     operator.gather_nodes();
-    let sleeper = "--entrypoint busybox shop/postgres sleep 1h";
-    for (port, image) in [(8008, "lab"), (8009, sleeper)] {
+    let server = "--entrypoint busybox shop/postgres httpd -f";
+    for (port, image) in [(8008, "lab"), (8009, server)] {
         let name = format!("app_warm{port}-up");
         let create = format!(
             "service create -d --name {name} --mode global --stop-signal KILL -p {port}:80 {image}"
@@ -32,6 +32,15 @@ fn warm_up(operator: &Operator) {
         operator
             .node(0)
             .wait_running(&name, operator.numbers().len());
+    }
+    for node in operator.numbers() {
+        let mut list = operator.net.hosts[node].enter();
+        list.args(["nft", "list", "tables"]);
+        until_value(
+            "the rules of published ports",
+            || run(&mut list).ok(),
+            |tables| tables.contains("_ports"),
+        );
     }
 }
 
