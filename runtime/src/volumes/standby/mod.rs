@@ -15,6 +15,7 @@ mod receive;
 mod replica;
 mod roles;
 mod ship;
+mod shipping;
 mod snapshots;
 mod stream;
 mod wal;
@@ -24,9 +25,9 @@ pub use replica::Refusal;
 
 use super::{State, Volumes};
 use fences::Fenced;
-use home::Shipping;
 use replica::Replica;
 use serde::{Deserialize, Serialize};
+use shipping::Shipping;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 use super::super::disk;
 use super::super::moves::{Outgoing, over};
 use super::super::{State, Volumes, Writers};
-use super::home::Shipping;
+use super::shipping::Shipping;
 use super::snapshots::{Snapshots, Taken};
 use super::stream::{Confirmed, Message, Offered, Position, send};
 use super::wal::Positions;
