@@ -99,7 +99,7 @@ pub(super) fn claim(
     claim.replication.restart(None);
     let change = Change::PutVolumeClaim(Arc::new(claim));
     let mut decision = done(vec![Guard::NodeExists(node)], change);
-    // They still have the lost directory. With another home, the planner replaces them.
+    // Running tasks still use the lost directory. If the home changes, the planner replaces them.
     if old.state == ClaimState::Lost && old.node == node {
         decision.changes.extend(stop_running_tasks(view, name));
     }

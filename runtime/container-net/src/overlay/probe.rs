@@ -28,8 +28,8 @@ const LOCAL_INTERFACES: [&str; 5] = ["wsw", "docker", "veth", "cni", "virbr"];
 /// Prefix of the interfaces of bridge networks. A container can be in one of them and in an overlay network.
 const BRIDGE: &str = "br-";
 
-/// Returns the node's routes, separated by commas, without default routes. Of those to containers it has
-/// only the bridge networks outside the default ranges, and these come last.
+/// Returns the node's routes, separated by commas, without default routes and those to containers.
+/// Bridge networks outside the default ranges are included, after all other routes.
 pub fn routes() -> String {
     let table = fs::read_to_string("/proc/net/route").unwrap_or_default();
     parse(&table)
