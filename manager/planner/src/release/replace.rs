@@ -135,6 +135,9 @@ pub(super) fn swap(view: &Store, swaps: &[NetworkSwap], now: Time) -> Result<Vec
 
 /// Replaces networks in a copy of the state, which loses their services.
 pub fn try_swaps(copy: &mut Store, swaps: &[NetworkSwap], now: Time) -> Result<()> {
+    if swaps.is_empty() {
+        return Ok(());
+    }
     let users =
         (copy.services()).filter(|it| swaps.iter().any(|swap| is_attached(&it.spec, swap.old.0)));
     for name in Vec::from_iter(users.map(|it| it.name().to_owned())) {

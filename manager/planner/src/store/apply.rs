@@ -10,6 +10,7 @@ use super::template::templates_of;
 use super::{ChangeSet, Store};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use wsw_api::access::stack_of;
 use wsw_api::automation::Automation;
 use wsw_api::entry::{ApplyResult, Change, Entry, Outcome, REMEMBERED_REQUESTS};
 use wsw_api::id::{NetworkId, NodeId, RequestId, ServiceId, SessionId};
@@ -369,6 +370,8 @@ impl Store {
         self.routes.outdate(service.name());
         let spec = (service.meta.created_at, service.spec.clone());
         self.routes.set(service.id, Some(spec));
+        let stack = stack_of(&service.spec.annotations.labels);
+        self.stacks.replace(service.id, [], stack.map(Into::into));
         self.network_users
             .extend(networks_of(service).map(|network| (network, service.id)));
         self.names
@@ -392,6 +395,8 @@ impl Store {
     fn unindex_service(&mut self, service: &Service) {
         self.routes.outdate(service.name());
         self.routes.set(service.id, None);
+        let stack = stack_of(&service.spec.annotations.labels);
+        self.stacks.replace(service.id, stack.map(Into::into), []);
         for network in networks_of(service) {
             self.network_users.remove(&(network, service.id));
         }

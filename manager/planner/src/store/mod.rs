@@ -116,6 +116,7 @@ pub struct Store {
     /// Tasks that wait for a node, with their services and slots.
     unplaced: OrdSet<(ServiceId, u32, TaskId)>,
     globals: OrdSet<ServiceId>,
+    stacks: pairs::Pairs<String>,
     /// Services that join others, each behind the name of its partner.
     followers: OrdSet<(String, ServiceId)>,
     /// Parsed labels of the services that have any automation.
@@ -269,6 +270,11 @@ impl Store {
         self.services
             .values()
             .filter(|service| !service.pending_delete)
+    }
+
+    /// Those of [`Self::services`] that belong to a stack.
+    pub fn services_of(&self, stack: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
+        (self.stacks.get(stack.to_owned())).filter_map(|id| self.services.get(&id))
     }
 
     /// All services, including those whose removal waits for their last task.

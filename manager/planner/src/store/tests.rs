@@ -32,6 +32,7 @@ impl Store {
             (&rebuilt.address_seekers, &rebuilt.unallocated)
         );
         assert_eq!(self.network_numbers, rebuilt.network_numbers);
+        assert_eq!(self.stacks, rebuilt.stacks);
         assert_eq!(self.subnets, rebuilt.subnets);
         assert_eq!(self.replicated_volumes, rebuilt.replicated_volumes);
         assert_eq!(self.retired_networks, rebuilt.retired_networks);

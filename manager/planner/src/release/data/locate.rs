@@ -9,7 +9,6 @@ use crate::volumes::{self, node_name};
 use crate::{Store, kept, strays};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::automation::STACK;
 use wsw_api::id::NodeId;
 use wsw_api::labels::SCOPE;
 use wsw_api::object::Service;
@@ -118,14 +117,7 @@ pub(super) struct Before<'a> {
 
 impl<'a> Before<'a> {
     pub(super) fn new(view: &'a Store, stack: &str) -> Self {
-        let is_own = |it: &&Service| {
-            it.spec
-                .annotations
-                .labels
-                .get(STACK)
-                .is_some_and(|own| own == stack)
-        };
-        let services = view.services().map(|it| &**it).filter(is_own);
+        let services = view.services_of(stack).map(|it| &**it);
         let units = services.flat_map(|it| {
             Unit::all(view, &it.spec)
                 .into_iter()

@@ -90,7 +90,7 @@ impl Trial {
         }
         trial.complete(call, view, (request, hints), &mut wanted);
         trial.check_grants(call, &mut copy, &wanted).await?;
-        for service in view.services().filter(|it| is_of(&it.spec, &call.name)) {
+        for service in view.services_of(&call.name) {
             let is_kept = request.kept().iter().any(|name| name == service.name());
             let spec = is_kept.then(|| ServiceSpec::clone(&service.spec));
             wanted
@@ -210,7 +210,7 @@ impl Trial {
         }
         let mut placed = kept::place(view, &survey, &mut specs)?;
         for service in view
-            .services()
+            .services_of(&call.name)
             .filter(|it| matches!(wanted.get(it.name()), Some((None, _))))
         {
             let declared = call
