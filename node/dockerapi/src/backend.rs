@@ -77,6 +77,15 @@ impl SwarmState {
     }
 }
 
+/// Numbers of this node's containers and tasks by state, and of its images.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Counts {
+    pub running: u64,
+    pub paused: u64,
+    pub stopped: u64,
+    pub images: u64,
+}
+
 /// Properties of this node for `/info` and `/version`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocalNode {
@@ -103,11 +112,6 @@ pub struct LocalNode {
     pub platform: Platform,
     pub cpus: u64,
     pub memory_bytes: u64,
-    /// Numbers of this node's tasks by state.
-    pub running: u64,
-    pub paused: u64,
-    pub stopped: u64,
-    pub images: u64,
     /// Capabilities and current problems of the node.
     pub description: NodeDescription,
     /// Version 1 or 2; none when no cgroups are mounted.
@@ -174,6 +178,8 @@ pub trait Backend:
     ImageStore + crate::plugin_store::PluginStore + VolumeStore + ExecStore + FileStore + ContainerStore
 {
     fn local(&self) -> LocalNode;
+    /// Visits all tasks of the node, which is too slow for every request.
+    fn counts(&self) -> Counts;
     /// Returns the id of this node while it is part of a swarm.
     fn node_id(&self) -> Option<NodeId>;
     /// Returns the wall time.

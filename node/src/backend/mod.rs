@@ -51,8 +51,8 @@ use wsw_api::worker_only::Part;
 use wsw_api::{LocalTask, NodeId, Result, TaskId, Time, log};
 use wsw_dockerapi::backend::RecoverRequest;
 use wsw_dockerapi::backend::{
-    Backend, Buildkit, InitRequest, JoinSwarm, LocalNode, LogStream, RawStream, RestoreRequest,
-    SwarmState, WaitCondition,
+    Backend, Buildkit, Counts, InitRequest, JoinSwarm, LocalNode, LogStream, RawStream,
+    RestoreRequest, SwarmState, WaitCondition,
 };
 use wsw_dockerapi::image_store::ProgressStream;
 use wsw_engine_types::access::AuditRecord;
@@ -102,7 +102,7 @@ fn missing_features() -> Vec<&'static str> {
 
 #[async_trait]
 impl Backend for DaemonBackend {
-    fn local(&self) -> LocalNode {
+    fn counts(&self) -> Counts {
         let node = &self.node;
         let (mut running, paused, mut stopped) = node.containers().counts();
         for id in node.plugin_containers() {
@@ -113,6 +113,16 @@ impl Backend for DaemonBackend {
             };
             *count = count.saturating_sub(1);
         }
+        Counts {
+            running,
+            paused,
+            stopped,
+            images: node.runtime.images().count(),
+        }
+    }
+
+    fn local(&self) -> LocalNode {
+        let node = &self.node;
         let swarm = node.swarm_state();
         let advertised = match &swarm {
             SwarmState::Manager { addr, .. } | SwarmState::Worker { addr, .. } => Some(*addr),
@@ -134,10 +144,6 @@ impl Backend for DaemonBackend {
             platform: node.host.platform.clone(),
             cpus: node.host.cpus,
             memory_bytes: node.host.memory_bytes,
-            running,
-            paused,
-            stopped,
-            images: node.runtime.images().count(),
             description: node.description(),
             cgroup_version: node.host.cgroup_version,
             missing_limits: node.runtime.missing_limits(),

@@ -4,7 +4,7 @@
 //! missing kernel feature, so a node without containers reports all limits as present.
 
 use super::{image::STORE, node::role, some_list, swarm};
-use crate::backend::{LOCKED, LocalNode, SwarmState};
+use crate::backend::{Counts, LOCKED, LocalNode, SwarmState};
 use crate::negotiate::{ENGINE, NEWEST, OLDEST};
 use crate::time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,12 @@ pub const fn ping_header(state: &SwarmState) -> &'static str {
 
 /// Returns the content of `/info`. `store` is the cluster's state on a manager, and `trouble` the
 /// reason why the current state could not be read.
-pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> api::Info {
+pub fn info(
+    local: &LocalNode,
+    counts: Counts,
+    store: Option<&Store>,
+    trouble: Option<&str>,
+) -> api::Info {
     let described = &local.description;
     let runtimes = runtimes(described);
     let has_containers = runtimes.contains_key(shim::CONTAINER_RUNTIME);
@@ -45,11 +50,11 @@ pub fn info(local: &LocalNode, store: Option<&Store>, trouble: Option<&str>) -> 
         https_proxy,
         no_proxy,
         id: local.installation_id.clone(),
-        containers: local.running + local.stopped,
-        running: local.running,
-        paused: local.paused,
-        stopped: local.stopped,
-        images: local.images,
+        containers: counts.running + counts.stopped,
+        running: counts.running,
+        paused: counts.paused,
+        stopped: counts.stopped,
+        images: counts.images,
         driver: STORE.into(),
         plugins: plugins(described),
         memory_limit: !local.missing_limits.memory,

@@ -50,7 +50,12 @@ pub async fn info(call: Call) -> Answer {
         let warnings = call.backend.warnings(call.query.flag("probe")).await;
         problems.extend(warnings.iter().map(Warning::for_info));
     }
-    let info = system::info(&local, store.as_ref(), trouble.as_deref());
+    let info = system::info(
+        &local,
+        call.backend.counts(),
+        store.as_ref(),
+        trouble.as_deref(),
+    );
     // Clients before 1.50 print a warning when these fields are missing.
     let bridged = (call.version.minor < 50).then_some(true);
     call::ok(&Info {

@@ -30,8 +30,8 @@ use wsw_api::spec::{ClusterSpec, Platform};
 use wsw_api::usage::{NodeUsage, Traffic, Usage};
 use wsw_api::{ClusterId, Error, LocalTask, NodeId, Result, TaskId, TaskState, TaskStatus, Time};
 use wsw_dockerapi::backend::{
-    Backend, Buildkit, ContainerStore, FileStore, InitRequest, JoinSwarm, LocalNode, LogStream,
-    RawStream, RecoverRequest, RestoreRequest, SwarmState, WaitCondition,
+    Backend, Buildkit, ContainerStore, Counts, FileStore, InitRequest, JoinSwarm, LocalNode,
+    LogStream, RawStream, RecoverRequest, RestoreRequest, SwarmState, WaitCondition,
 };
 use wsw_dockerapi::image_store::ProgressStream;
 use wsw_engine_types::access::AuditRecord;
@@ -44,6 +44,16 @@ impl wsw_dockerapi::plugin_store::PluginStore for Fixture {}
 
 #[async_trait]
 impl Backend for Fixture {
+    fn counts(&self) -> Counts {
+        let state = self.state.lock();
+        Counts {
+            running: state.store.task_count() as u64,
+            paused: 0,
+            stopped: 0,
+            images: state.images.len() as u64,
+        }
+    }
+
     fn local(&self) -> LocalNode {
         let state = self.state.lock();
         let addr: SocketAddr = "127.0.0.1:2377".parse().unwrap();
@@ -75,10 +85,6 @@ impl Backend for Fixture {
             },
             cpus: 2,
             memory_bytes: 4 << 30,
-            running: state.store.task_count() as u64,
-            paused: 0,
-            stopped: 0,
-            images: state.images.len() as u64,
             description: NodeDescription {
                 plugins: vec![
                     ("Network".into(), "overlay".into()),
