@@ -109,7 +109,21 @@ pub struct Flags {
 }
 
 /// One node.
-pub struct Node {
+///
+/// The trait object hides the types of its fields from the compiler, which would otherwise prove again for
+/// each async method of a trait that all of them are `Sync`. That takes minutes.
+pub struct Node(Box<dyn std::borrow::Borrow<Fields> + Send + Sync>);
+
+impl std::ops::Deref for Node {
+    type Target = Fields;
+
+    fn deref(&self) -> &Fields {
+        (*self.0).borrow()
+    }
+}
+
+/// The fields of a [`Node`].
+pub struct Fields {
     pub paths: Paths,
     pub host: Host,
     pub installation_id: String,
@@ -156,7 +170,7 @@ pub struct Node {
     builder: tokio::sync::OnceCell<Arc<wsw_builder::Builder>>,
     /// Sends logs to the receivers of log drivers.
     shipper: Arc<Shipper>,
-    me: Weak<Self>,
+    me: Weak<Node>,
 }
 
 impl Node {
@@ -194,7 +208,7 @@ impl Node {
         let ports = paths.exec_root.join("ports");
         standalones.publish(runtime.clone(), None, ports);
         let installation_id = installation::id(&paths.data_root)?;
-        let node = Arc::new_cyclic(|me| Self {
+        let fields = |me: &Weak<Self>| Fields {
             installation_id,
             shipper,
             me: me.clone(),
@@ -223,7 +237,8 @@ impl Node {
             backend: watch::Sender::default(),
             peer_links: Default::default(),
             builder: tokio::sync::OnceCell::new(),
-        });
+        };
+        let node = Arc::new_cyclic(|me| Self(Box::new(fields(me))));
         let link = SwarmLink(Arc::downgrade(&node));
         node.standalones.connect_swarm(Arc::new(link));
         let stores = keyvalue::Stores::new(Arc::downgrade(&node));
