@@ -1,7 +1,7 @@
 //! HTTP behaviour of a wasi:http service behind its published port: HTTP/1.1 and HTTP/2, streaming
 //! in both directions, and connections of slow or wrong clients.
 
-use crate::harness::{Client, Node, WAIT_TIMEOUT, lab, settled, until};
+use crate::harness::{Client, Node, WAIT_TIMEOUT, lab, settled, shims_below, until, until_value};
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
@@ -20,6 +20,21 @@ pub const ONE: &[&str] = &[
     "--container-label",
     "wsw.wasm.queue=0",
 ];
+
+#[test]
+fn removed_service_leaves_no_code_in_its_shim() {
+    let node = Node::swarm();
+    assert_eq!(Client::connect(lab(&node, &[])).get("/request").0, 200);
+    let shim = shims_below(node.directory())[0];
+    let has_code = || {
+        std::fs::read_to_string(format!("/proc/{shim}/maps"))
+            .unwrap()
+            .contains(".cwasm")
+    };
+    assert!(has_code());
+    node.line("service rm lab").ok();
+    until_value("the code to be unmapped", has_code, |has_code| !has_code);
+}
 
 #[test]
 fn bodies_stream_in_both_directions() {

@@ -33,8 +33,6 @@ const POOL_TABLES_PER_MODULE: u32 = 4;
 /// returned to the kernel.
 const POOL_KEEP_MEMORY: usize = 512 << 10;
 const POOL_KEEP_TABLE: usize = 32 << 10;
-/// Slots whose pages are returned together, to cause one TLB shootdown instead of many.
-const POOL_DECOMMIT_BATCH: usize = 16;
 /// Heaps for garbage-collected types in the pool; few guests need one.
 const POOL_GC_HEAPS: u32 = 16;
 
@@ -104,6 +102,8 @@ fn pooled() -> Option<Engine> {
     None
 }
 
+/// Slots are not decommitted in batches. One that waits for its batch keeps the code of a removed program,
+/// and the sandbox denies `process_madvise`, which alone makes a batch faster.
 fn pool_of(slots: u32) -> InstanceAllocationStrategy {
     let mut pool = PoolingAllocationConfig::new();
     pool.total_component_instances(slots)
@@ -117,7 +117,6 @@ fn pool_of(slots: u32) -> InstanceAllocationStrategy {
         .table_elements(POOL_TABLE_ELEMENTS)
         .linear_memory_keep_resident(POOL_KEEP_MEMORY)
         .table_keep_resident(POOL_KEEP_TABLE)
-        .decommit_batch_size(POOL_DECOMMIT_BATCH)
         .pagemap_scan(Enabled::Auto);
     pool.into()
 }
