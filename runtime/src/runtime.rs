@@ -151,11 +151,15 @@ impl Runtime {
         self.payloads.close();
     }
 
-    /// Fetches the images of the tasks that will follow a volume to this node. They are unpacked or
-    /// compiled only when the tasks start.
+    /// Fetches the images of the tasks that will follow a volume to this node, and unpacks or compiles
+    /// them, so that the tasks do not wait for that.
     pub async fn fetch_images(&self, volume: &str) -> Result<()> {
         for image in self.volumes.images(volume) {
-            task_image::by_name(&self.images, &image.name, image.auth).await?;
+            let image = task_image::by_name(&self.images, &image.name, image.auth).await?;
+            // A task tries again.
+            if let Err(error) = Box::pin(task_image::prepare(&self.images, &image)).await {
+                tracing::warn!(volume, %error, "cannot prepare an image for the volume's tasks");
+            }
         }
         Ok(())
     }

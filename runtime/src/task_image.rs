@@ -58,3 +58,14 @@ pub(crate) async fn by_name(
     };
     Ok(image)
 }
+
+/// Unpacks a Linux image, or compiles the modules of a WebAssembly image.
+pub(crate) async fn prepare(images: &Images, image: &Image) -> Result<()> {
+    if image.wasm_kind.is_none() {
+        return images.layers(image).await.map(drop);
+    }
+    for module in image.modules() {
+        images.artifact(module).await?;
+    }
+    Ok(())
+}

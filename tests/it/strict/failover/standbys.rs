@@ -43,6 +43,13 @@ fn standby_takes_over(workload: Workload) {
         listed.contains("ready; standby on ") && listed.contains("s old"),
         "{listed}"
     );
+    let prepared = match workload {
+        Workload::Container => "images/layers",
+        Workload::Wasm => "images/compiled",
+    };
+    let count =
+        || fs::read_dir(cluster.workers[1].data_root().join(prepared)).map_or(0, Iterator::count);
+    until_value("the prepared image", count, |count| *count > 0);
     let refusal = cluster.manager.line("volume promote data").failed();
     assert!(refusal.contains("its home is not down"), "{refusal}");
 
