@@ -318,8 +318,8 @@ pub(super) fn locate(
             "the version of wsw on {old} cannot say whether {data} is there"
         ));
     }
-    let gone = nodes.iter().find(|node| view.node(node).is_none());
-    search(view, survey, (unit, it), gone).map_err(|why| format!("{data} {why}; {}", remedy(data)))
+    search(view, survey, (unit, it), &nodes)
+        .map_err(|why| format!("{data} {why}; {}", remedy(data)))
 }
 
 /// Finds a volume that was created on its nodes with a driver or with options. Any other node would
@@ -342,12 +342,12 @@ fn on_storage(view: &Store, survey: &Survey, unit: &Unit<'_>, data: &Data) -> Op
     })
 }
 
-/// Chooses among the copies that the nodes have reported. `gone` is a removed node that had the data.
+/// Chooses among the copies that the nodes have reported. `earlier` are those where tasks have used the data.
 fn search(
     view: &Store,
     survey: &Survey,
     (unit, it): (&Unit<'_>, &Use),
-    gone: Option<&NodeId>,
+    earlier: &BTreeSet<NodeId>,
 ) -> Result<Location, String> {
     let is_path = matches!(it.data, Data::Path(_));
     let at = |node: &NodeId| match is_path {
@@ -361,7 +361,10 @@ fn search(
     {
         return Ok(at(node));
     }
+    let gone = earlier.iter().find(|node| view.node(node).is_none());
+    // A client ties the paths of its project to its own node, which makes the earlier one unsuitable.
     let mut silent = suitable.clone();
+    silent.extend(earlier.iter().filter(|node| view.node(node).is_some()));
     silent.retain(|node| !survey.answers.contains_key(node));
     if !silent.is_empty() {
         return Err(format!(

@@ -292,6 +292,17 @@ fn path_keeps_its_services_through_a_rename() {
 }
 
 #[test]
+fn path_of_a_silent_node_is_not_left_for_that_of_the_client() {
+    let mut site = Site::new(&[(2, "/srv/rows", files())]);
+    let mut db = service("db", &["/srv/rows"]);
+    site.deploy(vec![db.clone()]).unwrap();
+    site.world.node_status(2, NodeState::Down);
+    crate::kept::pin(&mut db, node_id(3));
+    site.refuses(vec![db.clone()], &["may be on n2"]);
+    site.deploy(vec![on(db, "n3")]).unwrap();
+}
+
+#[test]
 fn path_of_a_removed_node_needs_a_decision() {
     let mut site = Site::new(&[(2, "/srv/rows", files())]);
     site.deploy(vec![service("db", &["/srv/rows"])]).unwrap();
