@@ -123,6 +123,17 @@ pub(crate) fn pinned(spec: &ServiceSpec) -> Option<NodeId> {
     constraints.find_map(|text| text.strip_prefix(PIN)?.parse().ok())
 }
 
+/// Returns the paths of nodes in which a service keeps data.
+pub(crate) fn written_paths(spec: &ServiceSpec) -> impl Iterator<Item = Data> + use<> {
+    let holds = |it: &Use| it.writes && !it.is_per_node && matches!(it.data, Data::Path(_));
+    uses(spec).into_iter().filter(holds).map(|it| it.data)
+}
+
+/// Returns one of those paths, if the service is kept on their node.
+pub(crate) fn pinning_path(spec: &ServiceSpec) -> Option<Data> {
+    pinned(spec).and_then(|_| written_paths(spec).next())
+}
+
 /// Keeps a service on one node.
 pub(crate) fn pin(spec: &mut ServiceSpec, node: NodeId) {
     if pinned(spec).is_none() {

@@ -42,8 +42,14 @@ pub(crate) fn next_number(view: &Store, stack: &str) -> Result<u64> {
         return Ok(1);
     };
     if head.state.is_in_progress() {
+        let way_out = match head.state {
+            State::RollingBack => {
+                "give up a service that cannot start with wsw service update -d --force SERVICE"
+            }
+            _ => "cancel it with wsw stack rollback",
+        };
         return Err(Error::conflict(format!(
-            "release {} of stack {stack} is still {}; wait for it, or cancel it with wsw stack rollback",
+            "release {} of stack {stack} is still {}; wait for it, or {way_out}",
             head.number,
             head.state.as_str()
         )));

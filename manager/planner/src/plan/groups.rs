@@ -5,7 +5,7 @@
 use super::filter::Pipeline;
 use super::nodes::{Row, takes_tasks};
 use crate::volumes::{Mounted, node_name};
-use crate::{Store, joins};
+use crate::{Store, joins, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
@@ -119,6 +119,11 @@ impl Group<'_> {
             let copies = copies.map_or(0, |(_, placed)| placed.active);
             if let Some(filter) = Pipeline::new(template).check(self.view, row, copies) {
                 let (service, why) = (&template.annotations.name, filter.explain(1, ""));
+                let spec = self.view.service(&template.service).map(|it| &*it.spec);
+                let elsewhere = spec.filter(|it| kept::pinned(it) != Some(node.id));
+                let why = elsewhere.and_then(kept::pinning_path).map_or(why, |path| {
+                    format!("it stays with the {path}; mount that with :ro, or use a volume")
+                });
                 return Err(format!("service {service} cannot run on {name}: {why}"));
             }
         }

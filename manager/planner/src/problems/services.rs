@@ -2,10 +2,10 @@
 
 use super::nodes::OFFLINE_DELAY;
 use super::{Problem, volumes};
-use crate::Store;
 use crate::constraint::Constraint;
 use crate::plan::diagnosis::{self, Finding, blocking_volume};
 use crate::plan::{WAITS, has_schedule};
+use crate::{Store, kept};
 use wsw_api::automation::STACK;
 use wsw_api::gateway::requests::{FAILED, failure_in};
 use wsw_api::labels::AFTER;
@@ -138,6 +138,10 @@ fn remedy(kind: Kind, service: &Service, is_released: bool) -> (String, String) 
         Kind::NoImage => (
             "Check the name and tag. For a private registry run wsw login first",
             update("--with-registry-auth --force --image IMAGE"),
+        ),
+        Kind::NoNode if is_released && kept::pinning_path(&service.spec).is_some() => (
+            "It stays on the node that has the files of its writable bind mounts; elsewhere it would start without them. Bring that node back, or make the service fit there",
+            update("OPTIONS"),
         ),
         Kind::NoNode => (
             "Add or change a node so that it fits, or relax the service's constraints and reservations",

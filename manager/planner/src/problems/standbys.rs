@@ -77,7 +77,7 @@ fn failed_over(view: &Store, claim: &VolumeClaim) -> Option<Problem> {
             ),
         ),
         None => found.fixed_by(
-            format!("Start {from}, which has the old copy. If it is gone for good, remove it"),
+            format!("Start {from}, which has the old copy. If it is gone for good, demote it if it is a manager, and remove it"),
             format!("wsw node rm {}", last.from),
         ),
     })

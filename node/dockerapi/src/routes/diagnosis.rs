@@ -107,8 +107,11 @@ fn summary(store: &Store, service: &Service) -> String {
     } else if service.job.is_some() {
         text += &format!("; {} have completed", counts.completed());
     }
-    match service.update_status.as_ref().map(|status| status.state) {
-        Some(UpdateState::Updating) => text + "; it is being updated",
+    let status = service.update_status.as_ref();
+    // Its stage, or what it waits for.
+    let detail = status.and_then(|it| it.message.get(it.message.find("; ")?..));
+    match status.map(|status| status.state) {
+        Some(UpdateState::Updating) => text + "; it is being updated" + detail.unwrap_or_default(),
         Some(UpdateState::RollbackStarted) => text + "; it is being rolled back",
         Some(UpdateState::RollbackCompleted) => text + "; its last update was rolled back",
         _ => text,
