@@ -326,3 +326,65 @@ secrets: {users: {file: logins}, admins: {file: logins, name: staff}, unused: {f
     let secrets = node.line("secret ls --format {{.Name}}").ok();
     assert_eq!(Vec::from_iter(secrets.lines()), ["app_users", "staff"]);
 }
+
+#[test]
+fn earlier_file_gets_its_name_back_and_replaces_no_task() {
+    let node = ticking();
+    let project = Project::new(
+        "services: {web: {image: tick, deploy: *fast, configs: [page]}}\nconfigs: {page: {file: page}}",
+    );
+    let deploy = |content| {
+        project.write("page", content);
+        project.deploy(&node).ok()
+    };
+    deploy("first");
+    deploy("second");
+    node.line("stack rollback app").ok();
+    let tasks = node.wait_running("app_web", 1);
+    deploy("first");
+    let named = node.line("config inspect --pretty app_page").ok();
+    assert!(named.contains("first"), "{named}");
+    assert!(deploy("first").ends_with("Nothing to change.\n"));
+    assert_eq!(node.wait_running("app_web", 1), tasks);
+}
+
+#[test]
+fn service_without_its_node_names_its_path_and_blocks_no_release() {
+    let (node, path) = (ticking(), tempfile::tempdir().unwrap());
+    let file = |version| {
+        let keys = format!(
+            "environment: [V={version}], volumes: ['{}:/data']",
+            path.path().display()
+        );
+        format!("services: {{web: {{image: tick, deploy: *fast, {keys}}}}}")
+    };
+    let shows = |line: &str, words: &str| {
+        until_value(
+            words,
+            || node.line(line).to_string(),
+            |text| text.contains(words),
+        );
+    };
+    Project::new(&file(1)).deploy(&node).ok();
+    node.line(&format!("node update --availability drain {}", node.id()))
+        .ok();
+    shows("service why app_web", "writable bind mounts");
+    let project = Project::new(&file(2));
+    let _client = Follow::start(&mut project.command(&node, "-y"));
+    shows(
+        "service inspect -f {{.Spec.TaskTemplate.ContainerSpec.Env}} app_web",
+        "V=2",
+    );
+    let _rollback =
+        Follow::start(&mut node.client(harness::WSW.as_ref(), &["stack", "rollback", "app"]));
+    shows(
+        "service inspect -f {{.Spec.TaskTemplate.ContainerSpec.Env}} app_web",
+        "V=1",
+    );
+    shows(
+        "stack rollback app 1",
+        "wsw service update -d --force SERVICE",
+    );
+    node.line("service update -d --force app_web").ok();
+    shows("stack history app", "paused");
+}

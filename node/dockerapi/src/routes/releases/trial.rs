@@ -255,8 +255,8 @@ impl Trial {
         Ok(())
     }
 
-    /// Chooses the version of a secret or config. An earlier one with the same content serves again,
-    /// so that the release after a rollback replaces no task without need.
+    /// Gives the name of a secret or config this content, since routes and backups go by the name. Services
+    /// keep an earlier version with the same content, so that the release after a rollback replaces no task.
     fn add_payload(
         &mut self,
         call: &Call,
@@ -265,6 +265,10 @@ impl Trial {
         spec: PayloadSpec,
     ) -> Result<(), ApiError> {
         let name = spec.annotations.name.clone();
+        let has_content = |it: &Arc<Payload>| {
+            (&it.spec.data, it.spec.templated) == (&spec.data, spec.templated)
+                && it.spec.annotations.labels == spec.annotations.labels
+        };
         let same = |store: &Store| {
             let is_same = |it: &&Arc<Payload>| {
                 let version = it.name().strip_prefix(&name);
@@ -274,15 +278,14 @@ impl Trial {
                         &store.payload_by_name(kind, &name).unwrap_or(it).family,
                     )
                     && version.is_some_and(|it| it.is_empty() || it.starts_with(".v"))
-                    && (&it.spec.data, it.spec.templated) == (&spec.data, spec.templated)
-                    && it.spec.annotations.labels == spec.annotations.labels
+                    && has_content(it)
             };
             let versions = store.payloads().filter(is_same);
             let best =
                 versions.max_by_key(|it| (!store.payload_users(&it.id).is_empty(), it.version));
             best.map(|it| it.id)
         };
-        if same(copy).is_none() {
+        if !copy.payload_by_name(kind, &name).is_some_and(has_content) {
             let spec = Box::new(spec.clone());
             let (action, write) = match copy.payload_by_name(kind, &name) {
                 None => (Action::Create, Write::CreatePayload { kind, spec }),
