@@ -145,6 +145,49 @@ fn all_machines_are_lost(kind: Kind) {
 }
 
 #[test]
+fn what_a_backup_lacks_is_named_or_comes_from_an_earlier_one() {
+    require!(Program("restic"));
+    let (mut cluster, place) = (Cluster::of(1), tempfile::tempdir().unwrap());
+    Workload::Wasm.load(&cluster.workers);
+    let (manager, worker) = (&cluster.manager, cluster.workers[0].id());
+    let digest = cluster.workers[0]
+        .line("image inspect -f {{.Id}} files")
+        .ok();
+    let image = format!("localhost:1/files@{}", digest.trim());
+    let create = "service create -d --name db --no-resolve-image --replicas 0";
+    let mount = "--mount type=bind,source=/srv/rows,target=/data";
+    manager.line(&format!("{create} {mount} {image}")).ok();
+    set_repository(manager, place.path());
+    let warns = |run: Run| {
+        assert!(
+            run.err.contains("path /srv/rows is not in the backup"),
+            "{run}"
+        );
+        run.ok()
+    };
+    warns(manager.line("swarm backup"));
+
+    cluster.workers[0].kill();
+    // A restart removes the blobs that the manager has fetched for the backup.
+    cluster.manager.terminate();
+    cluster.manager.restart();
+    cluster.wait_state(&worker, "down");
+    let error = cluster.manager.line("swarm backup").failed();
+    assert!(
+        error.contains("old ones were not removed: the new one lacks the image"),
+        "{error}"
+    );
+    let copy = Cluster::apart();
+    warns(run(&mut restore(
+        &copy,
+        place.path(),
+        PASSWORD,
+        &["--copy"],
+    )));
+    copy.line(&format!("image inspect {}", digest.trim())).ok();
+}
+
+#[test]
 fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
     require!(Program("restic"));
     let (real, place, inbox) = (Node::swarm(), tempfile::tempdir().unwrap(), Inbox::start());

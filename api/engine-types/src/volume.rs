@@ -59,7 +59,12 @@ whole! {
         plan: String = "Plan",
     }
     /// Response of `GET /wsw/swarm/backups`: those of the state, and the checks of the repository.
-    SwarmBackups { to: String = "To", saves: VolumeBackup = "Backup", checks: VolumeBackup = "Check" }
+    SwarmBackups {
+        to: String = "To",
+        saves: VolumeBackup = "Backup",
+        checks: VolumeBackup = "Check",
+        unsaved_paths: Vec<String> = "UnsavedPaths",
+    }
     /// Element of the response of `GET /wsw/volumes/{name}/snapshots`.
     VolumeSnapshot { id: String = "ID", created_at: String = "CreatedAt" }
     /// Move in progress, or the restore of a snapshot. The phase is `copying`, `stopping` or `finishing`.

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each step does only what is left, so the command can be given again.
 
-use super::unlock;
+use super::{repository, unlock};
 use crate::{
     Session, alert,
     args::Matches,
@@ -79,6 +79,8 @@ pub(super) async fn run(
     let results: Vec<_> = restores.buffer_unordered(MAX_RESTORES).collect().await;
     let mut errors: Vec<Error> = results.into_iter().filter_map(Result::err).collect();
     errors.extend(services(session).await.err());
+    let consequence = "its services have only the files that their node has there";
+    errors.extend(repository::warn_of_paths(session, consequence).await.err());
     Error::join(errors)
 }
 

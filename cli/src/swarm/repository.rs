@@ -1,6 +1,6 @@
 //! The swarm's repository: its settings, and `swarm backup` without a file.
 
-use crate::{Session, args::Matches, errors::Error, output, volume};
+use crate::{Session, args::Matches, errors::Error, format::text::harmless, output, volume};
 use serde_json::{Value, json};
 use std::time::Duration;
 use wsw_api::labels::{BACKUP, BACKUP_CHECK, BACKUP_KEEP, BACKUP_SECRET, BACKUP_TO, BACKUP_ZONE};
@@ -60,11 +60,24 @@ async fn run(session: &Session, is_check: bool) -> Result<SwarmBackups, Error> {
     }
 }
 
+/// Names each writable bind mount of a service, with what follows for the user.
+pub(super) async fn warn_of_paths(session: &Session, consequence: &str) -> Result<(), Error> {
+    let own: SwarmBackups = session.client.get(PATH, &[]).await?;
+    for path in &own.unsaved_paths {
+        let path = harmless(path);
+        output::warn(&format!(
+            "WARNING: path {path} is not in the backup; {consequence}"
+        ));
+    }
+    Ok(())
+}
+
 /// Backs up the volumes and then the state, or checks the repository. A failure does not stop the rest.
 pub(super) async fn back_up(session: &Session, is_check: bool) -> Result<(), Error> {
     let mut errors = Vec::new();
     let known = idle(session).await?;
     if !known.to.is_empty() && !is_check {
+        warn_of_paths(session, "keep its files in a named volume").await?;
         // No volume is written to a place before the state has shown whose it is.
         if known.saves.last.is_none() {
             let saves = run(session, false).await?.saves;

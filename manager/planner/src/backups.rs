@@ -3,9 +3,9 @@
 //! Owns: which labels count for a volume (its own, a service's or the swarm's), and the names of its repository and secret.
 //! Never: changes a claim (`plan/backups.rs`).
 
-use crate::Store;
 use crate::volumes::{self, Mounted};
-use std::collections::BTreeMap;
+use crate::{Store, kept};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::id::ServiceId;
@@ -18,6 +18,13 @@ use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
 
 /// Label of a swarm that was restored as a copy: the place of the original's repositories.
 pub(crate) const COPY_OF: &str = "wsw.backup.copy-of";
+
+/// Returns the paths in which services keep data. No backup has them.
+pub fn unsaved_paths(view: &Store) -> BTreeSet<String> {
+    let services = view.services().filter(|it| !it.spec.mode.is_global());
+    let paths = services.flat_map(|it| kept::written_paths(&it.spec));
+    paths.map(|it| it.name().to_owned()).collect()
+}
 
 /// A claimed volume with a schedule or a repository.
 pub struct Configured<'a> {

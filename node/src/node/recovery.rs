@@ -6,7 +6,7 @@
 
 use super::Node;
 use super::backup::IS_MEMBER;
-use super::swarm_backups::{BLOBS, IMAGES, STATE, Scratch};
+use super::swarm_backups::{BLOBS, IMAGES, MISSING, STATE, Scratch};
 use crate::{host, network};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +30,9 @@ use wsw_runtime::volumes::Restic;
 /// Longest wait for a node of the old swarm, and the number of those that are asked at a time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_PROBES: usize = 256;
+
+/// Digests of images, by their names in services.
+type Digests = BTreeMap<String, String>;
 
 impl Node {
     /// Makes this node the only manager of the swarm in a repository.
@@ -75,8 +78,10 @@ impl Node {
         let unread =
             |why: String| Error::invalid(format!("cannot read the swarm's backup in {url}: {why}"));
         let restic = Restic::new(url, &source.credentials).map_err(unread)?;
-        let last = restic.tagged_snapshots().await.map_err(unread)?.pop();
-        let (snapshot, _) = last.ok_or_else(|| unread("it has no snapshot".into()))?;
+        let mut snapshots = restic.tagged_snapshots().await.map_err(unread)?;
+        let (snapshot, _) = snapshots
+            .pop()
+            .ok_or_else(|| unread("it has no snapshot".into()))?;
         let scratch = Scratch::create(&self.paths).map_err(Error::internal)?;
         let id = snapshot.id.as_str();
         let extract = async |path: &str| {
@@ -111,8 +116,18 @@ impl Node {
             .await;
         sink.message("", "images: reading").await;
         extract(super::swarm_backups::TOP).await?;
-        let images = serde_json::from_slice(&read(scratch.0.join(IMAGES))?);
-        let images: BTreeMap<String, String> = images.map_err(|error| unread(error.to_string()))?;
+        let mut images: Digests = read_json(&scratch, IMAGES).map_err(unread)?;
+        let mut missing: BTreeSet<String> = read_json(&scratch, MISSING).unwrap_or_default();
+        while let Some((earlier, _)) = snapshots.pop().filter(|_| !missing.is_empty()) {
+            match earlier_images(&restic, &earlier.id, &scratch, &missing).await {
+                Ok(found) => images.extend(found),
+                Err(why) => {
+                    sink.message("", format!("snapshot {:.8}: {why}", earlier.id))
+                        .await
+                }
+            }
+            missing.retain(|image| !images.contains_key(image));
+        }
         for (image, digest) in &images {
             let blobs = scratch.0.join(BLOBS);
             let imported = self.runtime.images().import(image, digest, &blobs).await;
@@ -146,6 +161,32 @@ impl Node {
         });
         Ok(backup)
     }
+}
+
+fn read_json<T: serde::de::DeserializeOwned>(
+    scratch: &Scratch,
+    name: &str,
+) -> std::result::Result<T, String> {
+    let bytes = std::fs::read(scratch.0.join(name)).map_err(|error| error.to_string())?;
+    serde_json::from_slice(&bytes).map_err(|error| error.to_string())
+}
+
+/// Extracts the images that the last snapshot lacks from an earlier one, as far as that has them.
+async fn earlier_images(
+    restic: &Restic,
+    id: &str,
+    scratch: &Scratch,
+    missing: &BTreeSet<String>,
+) -> std::result::Result<Digests, String> {
+    restic
+        .extract(id, &format!("/{IMAGES}"), &scratch.0)
+        .await?;
+    let mut images: Digests = read_json(scratch, IMAGES)?;
+    images.retain(|image, _| missing.contains(image));
+    if !images.is_empty() {
+        restic.extract(id, &format!("/{BLOBS}"), &scratch.0).await?;
+    }
+    Ok(images)
 }
 
 /// Returns the nodes of a backup that prove their identity at their last addresses.

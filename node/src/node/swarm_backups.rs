@@ -3,6 +3,7 @@
 //! ```text
 //! swarm/state     the archive of `wsw swarm backup`
 //! swarm/images    JSON: the digest of each image, by its name in services
+//! swarm/missing   JSON: the names of images that could not be saved
 //! swarm/blobs/    the parts of these images
 //! ```
 //! Owns: this layout of a snapshot, and its tag: the swarm's id and incarnation.
@@ -26,6 +27,7 @@ use wsw_settings::Paths;
 pub(super) const TOP: &str = "swarm";
 pub(super) const STATE: &str = "swarm/state";
 pub(super) const IMAGES: &str = "swarm/images";
+pub(super) const MISSING: &str = "swarm/missing";
 pub(super) const BLOBS: &str = "swarm/blobs";
 
 /// Interval of checks that work is still wanted.
@@ -128,18 +130,18 @@ async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
     check_owner(&restic, own, &tag).await?;
     let scratch = Scratch::create(&node.paths)?;
     let state = node.backup().await.map_err(|error| error.message)?;
-    let (images, missing) = export(&node, &view, &scratch.0.join(BLOBS)).await?;
+    let (images, missing) = export(&node, &view, &scratch.0.join(BLOBS)).await;
     let images = serde_json::to_vec(&images).map_err(|error| error.to_string())?;
-    for (name, content) in [(STATE, &*state), (IMAGES, &images)] {
+    let names =
+        serde_json::to_vec(&Vec::from_iter(missing.keys())).map_err(|error| error.to_string())?;
+    for (name, content) in [(STATE, &*state), (IMAGES, &images), (MISSING, &names)] {
         let written = tokio::fs::write(scratch.0.join(name), content).await;
         written.map_err(|error| format!("cannot write to {}: {error}", scratch.0.display()))?;
     }
     let snapshot = restic.back_up(&scratch.0, TOP, Some(&tag), |_| ()).await?;
-    let warning = match missing {
+    let warning = match missing.first_key_value() {
         // Earlier snapshots may have it, so they stay.
-        Some(image) => Some(format!(
-            "the new one lacks the image {image}, which no registry and no node that answers has"
-        )),
+        Some((image, why)) => Some(format!("the new one lacks the image {image}: {why}")),
         None => restic.forget(&backup.keep).await.err(),
     };
     let warning = warning.as_deref().map(cut);
@@ -173,12 +175,12 @@ async fn check_owner(restic: &Restic, own: &SwarmBackups, tag: &str) -> Result<(
 }
 
 /// Puts the images of services that are at no registry into a directory, with those that a rollback needs.
-/// Returns their digests, and one that tasks run and that is missing.
+/// Returns their digests, and the reason for each that a service needs and that is missing.
 async fn export(
     node: &Node,
     view: &Store,
     to: &Path,
-) -> Result<(BTreeMap<String, String>, Option<String>), String> {
+) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
     let mut wanted = BTreeMap::<String, (_, bool)>::new();
     for service in view.services() {
         let auth = view
@@ -186,25 +188,30 @@ async fn export(
             .and_then(|it| it.current.as_ref());
         let runs = view.placed(&service.id).any(|(_, tasks)| tasks.running > 0);
         let previous = service.previous_spec.iter().map(|spec| (spec, false));
-        for (spec, is_needed) in previous.chain([(&service.spec, runs)]) {
+        for (spec, is_current) in previous.chain([(&service.spec, true)]) {
             for image in host_labels::images(&spec.task.container) {
+                // An image with a digest has existed, perhaps on a node that is down. Another name may be
+                // a typing error.
+                let is_needed = is_current && (runs || image.contains('@'));
                 wanted.entry(image).or_insert((auth, false)).1 |= is_needed;
             }
         }
     }
-    let (store, mut saved, mut missing) = (node.runtime.images(), BTreeMap::new(), None);
+    let (store, mut saved, mut missing) = (node.runtime.images(), BTreeMap::new(), BTreeMap::new());
     for (image, (auth, is_needed)) in wanted {
         if store.is_at_registry(&image, auth).await {
             continue;
         }
         match store.export(&image, to).await {
             Ok(Some(digest)) => drop(saved.insert(image, digest)),
-            Ok(None) if is_needed => missing = Some(image),
-            Err(error) if is_needed => return Err(format!("image {image}: {error}")),
+            Ok(None) if is_needed => {
+                missing.insert(image, "no registry and no node that answers has it".into());
+            }
+            Err(error) if is_needed => drop(missing.insert(image, error.to_string())),
             Ok(None) | Err(_) => {}
         }
     }
-    Ok((saved, missing))
+    (saved, missing)
 }
 
 /// Reads the last snapshot of the state, and of each volume in the swarm's repository.

@@ -88,6 +88,7 @@ pub async fn backups(call: Call) -> Answer {
         to: settings.to.unwrap_or_default().to_owned(),
         saves: write_backups(&own.saves, Some(&settings), true),
         checks: write_backups(&own.checks, None, true),
+        unsaved_paths: Vec::from_iter(wsw_planner::backups::unsaved_paths(&store)),
     });
     call::ok(&found.unwrap_or_default())
 }
