@@ -36,7 +36,7 @@ if [ -e /usr/libexec/wsw/variant-%{other_name} ]; then set -- 2; fi
 if [ "$1" = 1 ]; then systemctl -q enable wsw.socket wsw.service || :; fi
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || :
-  if [ "$1" = 1 ]; then systemctl start wsw.socket wsw.service || :; else systemctl try-restart wsw.service || :; fi
+  if [ "$1" = 1 ]; then systemctl restart wsw.service || :; else systemctl try-restart wsw.service || :; fi
 fi
 
 # $1 is 0 also when the other variant replaces this one. That has installed its files by then.
