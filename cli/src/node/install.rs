@@ -11,7 +11,7 @@ use std::{
     path::Path,
     time::{Duration, Instant},
 };
-use wsw_engine_types::{node::Node, system::Info};
+use wsw_engine_types::node::Node;
 
 /// Label of a node with its address for `ssh`.
 pub const SSH_LABEL: &str = "wsw.ssh";
@@ -20,21 +20,26 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub fn choose(machine: &Machine, facts: &Facts, matches: &Matches) -> Result<Package, Error> {
-    Package::choose(matches.text("packages").map(Path::new), facts)
-        .map_err(|why| machine.error(why))
+    let package = Package::choose(matches.text("packages").map(Path::new), facts)
+        .map_err(|why| machine.error(why))?;
+    if facts.runs_without_unit && facts.needs(&package) {
+        return Err(machine.error(
+            "its daemon was not started by wsw.service; replace its binary and restart it by hand",
+        ));
+    }
+    Ok(package)
 }
 
 /// Id of the machine's node in this swarm; none if it is in no swarm.
 pub async fn member(session: &Session, machine: &Machine) -> Result<Option<String>, Error> {
-    let info: Info = machine.client()?.get("/info", &[]).await?;
-    let id = info.swarm().node_id();
-    if info.swarm().state() == "inactive" {
+    let [state, id] = machine.membership().await?;
+    if state == "inactive" {
         return Ok(None);
     }
     let nodes: Vec<Node> = until_answered(|| session.client.get("/nodes", &[])).await?;
     match nodes.iter().any(|node| node.id() == id) {
-        true => Ok(Some(id.to_owned())),
-        false if info.swarm().state() == "locked" => Err(machine.error("its manager is locked; run `wsw swarm unlock` there")),
+        true => Ok(Some(id)),
+        false if state == "locked" => Err(machine.error("its manager is locked; run `wsw swarm unlock` there")),
         false => Err(machine.error("it is part of another swarm, or was removed from this one; run `wsw swarm leave` there")),
     }
 }

@@ -12,7 +12,6 @@ use crate::{
 };
 use sha2::{Digest, Sha256};
 use std::{
-    collections::BTreeMap,
     process::Stdio,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -37,16 +36,20 @@ pub struct Facts {
     pub is_worker_only: bool,
     /// Version of its running daemon.
     pub version: Option<String>,
+    /// That daemon was started by something else than `wsw.service`, which cannot replace it.
+    pub runs_without_unit: bool,
+}
+
+/// Returns the value of the last line `NAME=VALUE` in a step's output, or an empty one.
+fn value<'a>(output: &'a str, name: &str) -> &'a str {
+    let of_line = |line: &'a str| line.trim().strip_prefix(name)?.strip_prefix('=');
+    output.lines().rev().find_map(of_line).unwrap_or_default()
 }
 
 impl Facts {
     /// Reads the output of the step `facts`. An error is the reason why the machine cannot be a node.
     fn read(output: &str, now: u64) -> Result<Self, String> {
-        let all: BTreeMap<&str, &str> = output
-            .lines()
-            .filter_map(|line| line.trim().split_once('='))
-            .collect();
-        let fact = |name| all.get(name).copied().unwrap_or_default();
+        let fact = |name| value(output, name);
         if fact("system") != "Linux" {
             return Err(format!(
                 "its system is {:?}; a node needs Linux",
@@ -82,6 +85,7 @@ impl Facts {
             is_worker_only: !fact("worker_only").is_empty(),
             is_packaged: !fact("packaged").is_empty(),
             version: Some(fact("version").to_owned()).filter(|version| !version.is_empty()),
+            runs_without_unit: !fact("version").is_empty() && fact("unit").is_empty(),
         })
     }
 
@@ -134,6 +138,12 @@ impl Machine {
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         Facts::read(&output, now.as_secs()).map_err(|why| self.error(why))
+    }
+
+    /// Returns the state of its daemon in a swarm, as `/info` names it, and the id of its node.
+    pub async fn membership(&self) -> Result<[String; 2], Error> {
+        let output = self.run(&["membership"], &[]).await?;
+        Ok(["state", "node"].map(|name| value(&output, name).to_owned()))
     }
 
     /// Sends and installs a package, which starts or restarts the daemon.

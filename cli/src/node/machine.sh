@@ -20,6 +20,13 @@ facts() {
   fi
   ! wsw version 2>/dev/null | grep -q 'BuiltWithout:.*manager' || echo worker_only=yes
   echo "version=$(wsw version --format '{{.Server.Version}}' 2>/dev/null)"
+  ! systemctl -q is-active wsw.service 2>/dev/null || echo unit=active
+}
+
+# Version 0.1.0 cannot pass its API through ssh, so the machine's own client asks.
+membership() {
+  wsw info --format 'state={{.Swarm.LocalNodeState}}
+node={{.Swarm.NodeID}}'
 }
 
 # Writes standard input to a file in a new directory, and checks its digest.

@@ -203,6 +203,7 @@ mod tests {
                 is_packaged: false,
                 is_worker_only,
                 version: version.map(str::to_owned),
+                runs_without_unit: false,
             };
             Package::choose(Some(directory.path()), &facts).map(|package| package.path)
         };

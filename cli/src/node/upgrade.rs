@@ -42,7 +42,7 @@ pub async fn upgrade(session: Session, matches: Matches) -> Result<(), Error> {
             None => {
                 skipped += 1;
                 output::warn(&format!(
-                    "{name} is skipped: give it an address with `wsw node add ssh://…`"
+                    "{name} is skipped: give it an address with `wsw node update --label-add {SSH_LABEL}=ssh://…`"
                 ))
             }
             Some(url) => {
