@@ -63,11 +63,24 @@ fn nodes_pass_a_managers_image_on() {
 
 mod long {
     use super::*;
+    use crate::harness::{Net, Root, require};
 
-    /// On a starved machine the workers ask one after the other, and the manager is never busy.
     #[test]
     fn busy_manager_leaves_uploads_to_workers() {
-        let cluster = Cluster::of(6);
+        require!(Root);
+        let net = Net::of(7);
+        let cluster = Cluster {
+            manager: net.node(0, &[]),
+            workers: (1..7).map(|host| net.node(host, &[])).collect(),
+        };
+        cluster
+            .manager
+            .line("swarm init --dispatcher-heartbeat 20s")
+            .ok();
+        cluster.workers.iter().for_each(|node| cluster.join(node));
+        cluster.wait_states(&["ready"], 7);
+        // Its first uploads last until all workers have asked, also on a starved machine.
+        net.slow(0, 20_000, 50);
         let archive = image_tar(
             cluster.manager.directory(),
             "large",

@@ -141,6 +141,11 @@ impl LoopDisk {
                 Err(done.err)
             }
         });
+        // Mount namespaces of other tests may have copied the mount. They lose it with its directory.
+        std::fs::remove_dir(self.volumes()).expect("the mount point is empty");
+        std::fs::create_dir(self.volumes()).expect("the directory is writable");
+        let devices = || run(Command::new("losetup").arg("-j").arg(self.image())).ok();
+        super::until_value("the release of the loop device", devices, String::is_empty);
         self.mount();
     }
 }

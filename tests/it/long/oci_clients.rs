@@ -171,7 +171,7 @@ fn stats_include_the_network() {
     };
     // Requests a closed port of the gateway: one packet is sent and one received.
     let script = "set -- $(while read -r link to gateway rest; do test $to = 00000000 && echo $gateway; done < /proc/net/route); \
-        busybox wget -T 2 -q -O - http://$(busybox printf '%d.%d.%d.%d' 0x${1#??????} 0x$(echo $1 | busybox cut -c5-6) 0x$(echo $1 | busybox cut -c3-4) 0x$(echo $1 | busybox cut -c1-2)):9/; true";
+        busybox timeout 2 busybox wget -q -O - http://$(busybox printf '%d.%d.%d.%d' 0x${1#??????} 0x$(echo $1 | busybox cut -c5-6) 0x$(echo $1 | busybox cut -c3-4) 0x$(echo $1 | busybox cut -c1-2)):9/; true";
     node.wsw(&["exec", &id, "sh", "-c", script]).ok();
     for client in harness::docker_clients() {
         until("both to show the same traffic", || {

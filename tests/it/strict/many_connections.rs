@@ -237,7 +237,7 @@ impl Crowd {
         command
             .args([
                 "--exact",
-                "many_connections::clients",
+                "strict::many_connections::clients",
                 "--nocapture",
                 "--test-threads=1",
             ])

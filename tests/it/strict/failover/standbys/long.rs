@@ -139,11 +139,12 @@ fn shared_blocks_are_not_read(kind: &'static str) {
     let data = home.volume("data");
     fs::create_dir(data.join("a")).unwrap();
     fs::write(data.join("a/file"), "old").unwrap();
-    fs::write(data.join("large"), vec![1; 256 << 20]).unwrap();
-    let large = fs::File::options()
-        .write(true)
-        .open(data.join("large"))
-        .unwrap();
+    // A pause that has to sync this file would delay the next snapshot by fifty times as long.
+    let outside = data.with_file_name("large");
+    let large = fs::File::create(&outside).unwrap();
+    large.write_all_at(&vec![1; 256 << 20], 0).unwrap();
+    large.sync_all().unwrap();
+    fs::rename(outside, data.join("large")).unwrap();
     wait_snapshot(manager, "data");
     let bytes_read = || {
         let counts = fs::read_to_string(format!("/proc/{}/io", home.pid())).unwrap();
