@@ -1,4 +1,4 @@
-# Functions of the scripts that test on another system: test-package, test-installs, test-host and vm.
+# Functions of the scripts that test on another system: test-package, test-installs, test-host, test-mixed, vm.
 # Source it after lib.sh. Owns: the cached Debian systems, the packages under test, the command line
 # of qemu.
 # shellcheck shell=bash disable=SC2154
@@ -41,6 +41,7 @@ repack() { # DEB NEW_DEB SUFFIX [BINARY]
 install_qemu() {
   [ "$(uname -m)" = x86_64 ] || die "the virtual machine is an x86-64 one; run this on such a machine"
   have qemu-system-x86_64 || install_packages qemu-system-x86
+  have cpio || install_packages cpio
   have mke2fs || install_packages e2fsprogs
 }
 
@@ -50,15 +51,49 @@ make_disk() { # DIRECTORY IMAGE
   rm -rf --one-file-system "$1"
 }
 
+# Prints an initial RAM file system, which mounts the first disk and runs a command on it.
+make_initrd() { # BUSYBOX MODULE_DIRECTORY COMMAND
+  local tree module file order=()
+  tree=$(mktemp -d)
+  mkdir "$tree"/{bin,dev,new,modules}
+  cp "$1" "$tree/bin/busybox"
+  # Each module comes after its dependencies. One that is built into the kernel has no line.
+  for module in virtio_pci virtio_blk crc32c_generic ext4; do
+    for file in $(sed -n "\|/$module\.ko:|s/://p" "$2/modules.dep" | tr ' ' '\n' | tac); do
+      [ -e "$tree/modules/${file##*/}" ] || { cp "$2/$file" "$tree/modules/" && order+=("${file##*/}"); }
+    done
+  done
+  cat >"$tree/init" <<END
+#!/bin/busybox sh
+for name in ${order[*]}; do /bin/busybox insmod /modules/\$name || exit 1; done
+/bin/busybox mount -t devtmpfs dev /dev
+for try in 1 2 3 4 5 6 7 8 9; do [ -b /dev/vda ] || /bin/busybox sleep 1; done
+/bin/busybox mount -t ext4 /dev/vda /new || exit 1
+exec /bin/busybox switch_root /new $3
+END
+  chmod 755 "$tree/init"
+  (cd "$tree" && find . | cpio -o -H newc --quiet | gzip -1)
+  rm -r "$tree"
+}
+
 # Runs a virtual machine without a network until it powers off or reboots, and prints its console.
-# VM_CPUS, VM_MEMORY (MiB) and VM_LIMIT (seconds) configure it.
+# VM_CPUS, VM_MEMORY (MiB), VM_LIMIT (seconds) and ARCHITECTURE configure it.
 run_machine() { # KERNEL INITRD KERNEL_ARGUMENTS DISK [QEMU_ARGUMENT…]
-  local accel=tcg begin=$SECONDS
-  # The device exists even on machines whose CPU does not support virtualization.
-  if [ -w /dev/kvm ] && grep -qwE 'vmx|svm' /proc/cpuinfo; then accel=kvm; fi
+  local accel=tcg begin=$SECONDS console=ttyAMA0 qemu
+  case ${ARCHITECTURE:-amd64} in
+    amd64)
+      qemu=(qemu-system-x86_64 -machine q35 -cpu max) console=ttyS0
+      # The device exists even on machines whose CPU does not support virtualization.
+      if [ -w /dev/kvm ] && grep -qwE 'vmx|svm' /proc/cpuinfo; then accel=kvm; fi
+      ;;
+    # The CPUs of Raspberry Pi 4 and 2.
+    arm64) qemu=(qemu-system-aarch64 -machine virt -cpu cortex-a72) ;;
+    armhf) qemu=(qemu-system-arm -machine "virt,highmem=off" -cpu cortex-a7) ;;
+    s390x) qemu=(qemu-system-s390x -machine s390-ccw-virtio -cpu max) console=ttysclp0 ;;
+  esac
   say "starting a machine with ${1##*/} ($accel)"
-  timeout --foreground "${VM_LIMIT:-3600}" qemu-system-x86_64 -machine "q35,accel=$accel" -cpu max -smp "${VM_CPUS:-2}" -m "${VM_MEMORY:-3072}" \
-    -nodefaults -no-user-config -no-reboot -display none -serial stdio -kernel "$1" -initrd "$2" -append "console=ttyS0 quiet panic=-1 $3" \
+  timeout --foreground "${VM_LIMIT:-3600}" "${qemu[@]}" -accel $accel -smp "${VM_CPUS:-2}" -m "${VM_MEMORY:-3072}" \
+    -nodefaults -no-user-config -no-reboot -display none -serial stdio -kernel "$1" -initrd "$2" -append "console=$console quiet panic=-1 $3" \
     -drive "file=$4,if=virtio,format=raw,cache=unsafe" "${@:5}" </dev/null 2>&1 | sed -u 's/\r$//' || true
   say "the machine ran for $((SECONDS - begin)) s"
 }
