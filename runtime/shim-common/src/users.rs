@@ -98,6 +98,24 @@ impl Users {
     }
 }
 
+/// A package may create the account while shims run with the stored id. They would lose their files and
+/// their daemon to the account, so it has to wait until they have exited.
+fn preferred(
+    account: Option<User>,
+    kept: Option<User>,
+    runs: impl Fn(User) -> bool,
+) -> Option<User> {
+    match (account, kept) {
+        (Some(account), Some(kept)) if runs(kept) && !runs(account) => Some(kept),
+        _ => account.or(kept),
+    }
+}
+
+fn has_processes(user: User) -> bool {
+    let mut entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries.any(|entry| entry.metadata().is_ok_and(|it| it.uid() == user.uid))
+}
+
 fn choose(
     accounts: &Accounts,
     name: &str,
@@ -105,14 +123,14 @@ fn choose(
     data_root: &Path,
     taken: &[u32],
 ) -> Result<User> {
-    if let Some(user) = accounts.named(name) {
-        return Ok(user);
-    }
     let kept = fs::read_to_string(memory)
         .ok()
         .and_then(|text| text.trim().parse::<u32>().ok());
-    if let Some(uid) = kept.filter(|uid| *uid > 0) {
-        return Ok(User { uid, gid: uid });
+    let kept = kept
+        .filter(|uid| *uid > 0)
+        .map(|uid| User { uid, gid: uid });
+    if let Some(user) = preferred(accounts.named(name), kept, has_processes) {
+        return Ok(user);
     }
     // Different data roots start at different ids, so that two daemons of a machine rarely share a
     // user.
@@ -225,6 +243,20 @@ mod tests {
         )
         .unwrap();
         assert_ne!(second.uid, first.uid);
+    }
+
+    #[test]
+    fn new_account_waits_for_the_shims_of_the_stored_id() {
+        let [account, kept] = [990, FIRST].map(|uid| User { uid, gid: uid });
+        for (running, chosen) in [
+            (&[][..], account),
+            (&[kept], kept),
+            (&[account], account),
+            (&[kept, account], account),
+        ] {
+            let runs = |user| running.contains(&user);
+            assert_eq!(preferred(Some(account), Some(kept), runs), Some(chosen));
+        }
     }
 
     #[test]
