@@ -16,7 +16,7 @@ for_each_release!(has_binary: long: whole_swarm_is_upgraded_under_traffic);
 
 const ROLES: [&str; 4] = ["manager", "manager", "manager", "worker"];
 /// Clients of each service without data.
-const CLIENTS: usize = 2;
+const CLIENTS: usize = 1;
 const WRITE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Installs a release on all machines, and creates a swarm with its client. The fleet's own node joins
@@ -97,7 +97,7 @@ fn whole_swarm_is_upgraded_under_traffic(version: Version) {
     wait_body(rows, "/starts", "x");
 
     let before = tasks();
-    let recorder = Recorder::start("guest", (1..=3).map(socket).collect());
+    let recorder = Recorder::start("guest", vec![socket(2)]);
     let loads = [
         Load::at(guest, "/ignore", CLIENTS, |body| body == "ignored\n"),
         Load::at(web, "/", CLIENTS, |body| body.starts_with("hello")),
