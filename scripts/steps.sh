@@ -17,6 +17,13 @@ eventually() {
   "$@"
 }
 
+# Runs a DNS server that answers NXDOMAIN to everything, which satisfies `wsw doctor`.
+serve_dns() { # [COMMAND…]: runs it in another network
+  # shellcheck disable=SC2016
+  "$@" perl -MIO::Socket::INET -e '$s = IO::Socket::INET->new(LocalPort => 53, Proto => "udp");
+    while ($s->recv($query, 512)) { substr($query, 2, 2) = "\x81\x83"; $s->send($query) }'
+}
+
 # Prints PASS or FAIL for each step. A failed step does not stop the others.
 run() { # STEP…
   local step begin result
