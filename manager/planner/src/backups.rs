@@ -74,11 +74,19 @@ pub(crate) fn configured_around<'a>(
     (found, claims)
 }
 
-fn configured_among<'a>(
+/// Returns the settings of a volume that has neither a schedule nor a repository.
+pub(crate) fn unscheduled<'a>(view: &'a Store, name: &'a str) -> BackupSettings<'a> {
+    let (_, services) = volumes::connected(view, vec![name]);
+    let all = mounted(view, services.iter().filter_map(|id| view.service(id)));
+    let own = all.into_iter().find(|it| it.claim.name == name);
+    own.map_or_else(|| BackupSettings::read(&[]), |it| it.settings)
+}
+
+/// Returns the settings that services give their volumes, in the order of their precedence.
+fn mounted<'a>(
     view: &'a Store,
     services: impl Iterator<Item = &'a Arc<Service>>,
-    claims: impl Iterator<Item = &'a Arc<VolumeClaim>>,
-) -> BTreeMap<&'a str, Configured<'a>> {
+) -> Vec<Configured<'a>> {
     let swarm = view.backup_settings();
     let services =
         services.filter(|own| !own.pending_delete && (swarm.to.is_some() || has_labels(own)));
@@ -89,21 +97,32 @@ fn configured_among<'a>(
     let mut all = Vec::new();
     for (service, mounted) in mounting {
         for slot in mounted.slots() {
-            let own = mounted.backups(slot);
-            all.extend(own.map(|(claim, settings)| (claim, settings, Some((service.id, slot)))));
-        }
-    }
-    let unnamed = claims.filter(|claim| swarm.to.is_some() && claim.binds());
-    all.extend(unnamed.map(|claim| (claim, BackupSettings::read(&[]).within(&swarm), None)));
-    let mut found = BTreeMap::new();
-    for (claim, settings, slot) in all {
-        if settings.schedule.is_some() || settings.to.is_some() {
-            let new = Configured {
+            all.extend(mounted.backups(slot).map(|(claim, settings)| Configured {
                 claim,
                 settings,
-                slot,
-            };
-            found.entry(claim.name.as_str()).or_insert(new);
+                slot: Some((service.id, slot)),
+            }));
+        }
+    }
+    all
+}
+
+fn configured_among<'a>(
+    view: &'a Store,
+    services: impl Iterator<Item = &'a Arc<Service>>,
+    claims: impl Iterator<Item = &'a Arc<VolumeClaim>>,
+) -> BTreeMap<&'a str, Configured<'a>> {
+    let (swarm, mut all) = (view.backup_settings(), mounted(view, services));
+    let unnamed = claims.filter(|claim| swarm.to.is_some() && claim.binds());
+    all.extend(unnamed.map(|claim| Configured {
+        claim,
+        settings: BackupSettings::read(&[]).within(&swarm),
+        slot: None,
+    }));
+    let mut found = BTreeMap::new();
+    for volume in all {
+        if volume.settings.schedule.is_some() || volume.settings.to.is_some() {
+            found.entry(volume.claim.name.as_str()).or_insert(volume);
         }
     }
     found

@@ -5,7 +5,7 @@ use super::move_tests::complete;
 use crate::fixture::{World, node_id};
 use wsw_api::control::Write;
 use wsw_api::id::ServiceId;
-use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
+use wsw_api::labels::{BACKUP, BACKUP_BEFORE, BACKUP_PAUSE, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::NodeState;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::{Nanos, SECOND, Time};
@@ -89,6 +89,26 @@ fn backup_begins_at_its_time_and_makes_up_for_missed_ones_once() {
         (None, false)
     );
     assert_eq!(world.show(id).trim(), "1 n1 running running");
+}
+
+#[test]
+fn backup_by_hand_obeys_labels_that_name_no_repository() {
+    let (mut world, id) = database();
+    world.create_secret("keys", "word", &[]);
+    world.update(id, |spec| {
+        let labels = &mut spec.annotations.labels;
+        labels.insert(BACKUP_BEFORE.into(), "dump".into());
+        labels.insert(BACKUP_PAUSE.into(), "1h".into());
+    });
+    let (name, repository) = ("data".into(), repository());
+    world
+        .write(Write::BackUpVolume { name, repository })
+        .unwrap();
+    let running = backups(&world).running.unwrap();
+    assert_eq!(
+        (running.before.as_deref(), running.pause),
+        (Some("dump"), HOUR)
+    );
 }
 
 #[test]

@@ -114,7 +114,10 @@ pub(crate) fn request(
             .filter_map(|volume| Some(start(volume.claim, begun(volume)?)))
             .collect());
     }
-    let mut settings = own.map_or_else(|| BackupSettings::read(&[]), |own| own.settings.clone());
+    let mut settings = own.map_or_else(
+        || backups::unscheduled(view, &claim.name),
+        |own| own.settings.clone(),
+    );
     settings.keep.clear();
     Ok(vec![start(
         claim,
