@@ -16,6 +16,8 @@ use wsw_api::subnet::Subnet;
 
 /// Smallest MTU of containers' interfaces: IPv6 needs it.
 const MIN_MTU: u16 = 1_280;
+/// Smallest MTU of any link with IPv4.
+const MIN_WIRE_MTU: u16 = 68;
 
 /// MTU of the containers' interfaces. The option has that of the wire between nodes; the error
 /// names it.
@@ -23,15 +25,15 @@ pub(crate) fn mtu(spec: &NetworkSpec) -> Result<u16, String> {
     let Some(text) = spec.options.get(MTU_OPTION) else {
         return Ok(DEFAULT_MTU);
     };
-    let wire = text.parse::<u16>().ok();
-    let link = wire.and_then(|wire| wire.checked_sub(FRAME_OVERHEAD));
-    link.filter(|link| *link >= MIN_MTU).ok_or_else(|| {
-        let least = MIN_MTU + FRAME_OVERHEAD;
-        format!(
-            "{MTU_OPTION}: {text:?} is not a packet size of the wire between nodes; use {least} to {}",
+    match text.parse::<u16>() {
+        Ok(wire) if wire >= MIN_MTU + FRAME_OVERHEAD => Ok(wire - FRAME_OVERHEAD),
+        // Nodes find the MTU of a path themselves, and split the packets that exceed it.
+        Ok(MIN_WIRE_MTU..) => Ok(DEFAULT_MTU),
+        _ => Err(format!(
+            "{MTU_OPTION}: {text:?} is not a packet size of the wire between nodes; use {MIN_WIRE_MTU} to {}",
             u16::MAX
-        )
-    })
+        )),
+    }
 }
 
 /// The network as nodes see it; none before it has addresses.

@@ -145,12 +145,16 @@ fn packet_size_leaves_room_for_frames() {
         spec.options.insert(MTU_OPTION.into(), option.into());
         spec
     };
-    for (name, option, mtu) in [("a", "1380", 1_280), ("b", "9000", 8_900)] {
+    for (name, option, mtu) in [
+        ("a", "1380", 1_280),
+        ("b", "9000", 8_900),
+        ("vpn", "1280", 1_400),
+    ] {
         let id = create(&mut world, with(name, option)).unwrap();
         let row = network_row(world.store.network(&id).unwrap()).unwrap();
         assert_eq!((row.mtu, row.name.as_str()), (mtu, name));
     }
-    for option in ["", "0", "1379", "-1", "70000", "big"] {
+    for option in ["", "0", "67", "-1", "70000", "big"] {
         let error = create(&mut world, with("c", option)).unwrap_err();
         assert!(error.contains(MTU_OPTION), "{error}");
     }
