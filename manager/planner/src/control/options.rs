@@ -7,14 +7,14 @@ use std::net::Ipv4Addr;
 use wsw_api::error::Result;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::has_routes;
-use wsw_api::labels::{NETWORK_MODE, PLACEMENT, VIP};
+use wsw_api::labels::{self, Group, NETWORK_MODE, PLACEMENT, REBALANCE, VIP};
 use wsw_api::network::Network;
 use wsw_api::object::Service;
 use wsw_api::service_labels;
 use wsw_api::spec::{Resources, ServiceSpec};
 
 /// Checks a new or updated service and returns a warning. Labels that an earlier version has stored
-/// are not checked until they or the ports change.
+/// are not checked until they, the ports or the networks change.
 pub(super) fn check(
     view: &Store,
     old: Option<&Service>,
@@ -31,13 +31,13 @@ pub(super) fn check(
     }
     check_joins(view, spec)?;
     let is_same = old.is_some_and(|old| has_same_options(&old.spec, spec));
-    let Some(feature) = spec.feature().filter(|_| !is_same) else {
-        return Ok(None);
-    };
-    view.require(feature)?;
-    service_labels::check(spec)?;
-    check_vips(view, old, spec)?;
-    let is_unbounded = service_labels::is_binpack(&spec.annotations.labels)
+    if let Some(feature) = spec.feature().filter(|_| !is_same) {
+        view.require(feature)?;
+        service_labels::check(spec)?;
+        check_vips(view, old, spec)?;
+    }
+    let is_unbounded = (is_new || !is_same)
+        && service_labels::is_binpack(&spec.annotations.labels)
         && spec.task.resources.reservations == Resources::default()
         && spec.task.placement.max_replicas == 0;
     Ok(is_unbounded.then(|| {
@@ -77,7 +77,11 @@ pub(super) fn check_joins(view: &Store, spec: &ServiceSpec) -> Result<()> {
 }
 
 fn has_same_options(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    (&old.annotations, &old.endpoint, &old.task) == (&new.annotations, &new.endpoint, &new.task)
+    let [before, after] = [old, new].map(|spec| {
+        let all = spec.annotations.labels.iter();
+        all.filter(|(name, _)| *name == REBALANCE || labels::group(name) == Some(Group::Service))
+    });
+    before.eq(after) && (&old.endpoint, &old.task.networks) == (&new.endpoint, &new.task.networks)
 }
 
 fn check_vips(view: &Store, old: Option<&Service>, spec: &ServiceSpec) -> Result<()> {

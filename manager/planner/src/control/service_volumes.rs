@@ -119,6 +119,19 @@ impl<'a> Volume<'a> {
         self.is_shared() && !has_one_home && !is_claimed
     }
 
+    /// True if the service's tasks use it on several nodes already. They keep these copies.
+    fn has_copies(&self, view: &Store) -> bool {
+        let stored = view.service_by_name(&self.spec.annotations.name);
+        let user = stored.filter(|it| Volume::all(&it.spec).any(|own| own.name == self.name));
+        let tasks = user
+            .map(|it| volumes::last_users(view, it))
+            .unwrap_or_default();
+        let mut nodes = tasks.iter().filter_map(|task| task.node);
+        nodes
+            .next()
+            .is_some_and(|first| nodes.any(|node| node != first))
+    }
+
     /// True if it has a home, or gets one with its first task.
     fn has_home(&self, view: &Store) -> bool {
         let name = self.claimable_name(1).filter(|_| view.claims_volumes());
@@ -270,7 +283,7 @@ fn losses(view: &Store, spec: &ServiceSpec) -> Vec<String> {
                 "each node has its own volume {}, so the replicas do not share its files; set the label {SCOPE} to cluster for one volume, or to node to confirm this",
                 volume.name
             )),
-            None if volume.is_shared() && settings::has_one_home(volume.places()) => all.push(format!(
+            None if volume.is_shared() && settings::has_one_home(volume.places()) && !volume.has_copies(view) => all.push(format!(
                 "all replicas run on one node and write to volume {}, as with Compose; a database needs a single replica",
                 volume.name
             )),

@@ -3,9 +3,14 @@
 use super::{port, refused};
 use crate::fixture::{World, spec};
 use expect_test::{Expect, expect};
-use wsw_api::control::Write;
+use std::sync::Arc;
+use wsw_api::control::{Rollback, Write};
+use wsw_api::entry::Change;
 use wsw_api::error::Class;
-use wsw_api::spec::{EndpointMode, PublishMode, ServiceMode, ServiceSpec, UpdateConfig};
+use wsw_api::id::ServiceId;
+use wsw_api::spec::{
+    EndpointMode, Mount, MountKind, PublishMode, ServiceMode, ServiceSpec, UpdateConfig,
+};
 
 fn check_spec(change: impl FnOnce(&mut ServiceSpec), class: Class, want: Expect) {
     let mut wanted = spec("web", 1);
@@ -257,4 +262,55 @@ fn endpoints_are_checked() {
             "rpc error: code = InvalidArgument desc = EndpointSpec: port published with ingress mode can't be used with dnsrr mode"
         ],
     );
+}
+
+/// Sets a label, and returns the warnings or the refusal.
+fn set_label(world: &mut World, id: ServiceId, name: &str, value: &str) -> String {
+    let old = world.store.service(&id).unwrap();
+    let (version, mut spec) = (old.meta.version, (*old.spec).clone());
+    spec.annotations.labels.insert(name.into(), value.into());
+    let write = Write::UpdateService {
+        id,
+        version,
+        spec: Box::new(spec),
+        rollback: Rollback::No,
+        is_scaling: false,
+    };
+    format!("{:?}", world.write(write))
+}
+
+#[test]
+fn label_of_an_earlier_version_is_checked_when_it_changes() {
+    for label in ["wsw.compose", "wsw.placement", "wsw.vip", "wsw.publish.80"] {
+        let mut world = World::latest(1);
+        let id = world.create(spec("web", 1));
+        let mut stored = (**world.store.service(&id).unwrap()).clone();
+        let labels = &mut Arc::make_mut(&mut stored.spec).annotations.labels;
+        labels.insert(label.into(), "mine".into());
+        world.apply(vec![Change::PutService(Box::new(stored))]);
+        world.update(id, |spec| {
+            spec.task.container.image = "web:2".into();
+            spec.annotations.labels.insert("team".into(), "a".into());
+        });
+        let said = set_label(&mut world, id, label, "yours");
+        assert!(said.starts_with("Err") && said.contains(label), "{said}");
+    }
+}
+
+#[test]
+fn replicas_with_their_own_copies_are_not_said_to_share_one() {
+    for (nodes, shares) in [(1, true), (2, false)] {
+        let mut world = World::latest(nodes);
+        let mut web = spec("web", 2);
+        web.task.container.mounts.push(Mount {
+            kind: MountKind::Volume,
+            source: "rows".into(),
+            target: "/data".into(),
+            ..Mount::default()
+        });
+        let id = world.create(web);
+        world.settle();
+        let said = set_label(&mut world, id, "wsw.volume.scope", "cluster");
+        assert_eq!(said.contains("run on one node"), shares, "{said}");
+    }
 }
