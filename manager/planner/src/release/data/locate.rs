@@ -318,6 +318,18 @@ pub(super) fn locate(
             "the version of wsw on {old} cannot say whether {data} is there"
         ));
     }
+    // The swarm forgets a removed stack's paths. A refusal would let one absent node stop every new project.
+    let silent = view.nodes().map(|node| node.id);
+    let silent: BTreeSet<_> = silent
+        .filter(|node| !survey.answers.contains_key(node))
+        .collect();
+    let is_empty = !survey.holders(data).any(|(_, found)| found.has_files);
+    if is_path && is_empty && !silent.is_empty() && !unit.names_a_node() {
+        let silent = names(view, &silent);
+        warn(format!(
+            "{data} starts empty, and {silent} cannot say whether it has files there"
+        ));
+    }
     search(view, survey, (unit, it), &nodes)
         .map_err(|why| format!("{data} {why}; {}", remedy(data)))
 }

@@ -303,6 +303,19 @@ fn path_of_a_silent_node_is_not_left_for_that_of_the_client() {
 }
 
 #[test]
+fn new_path_on_the_node_of_the_client_names_the_silent_nodes() {
+    for (holder, warns) in [(2, true), (3, false)] {
+        let mut site = Site::new(&[(holder, "/srv/rows", files())]);
+        site.world.node_status(2, NodeState::Down);
+        let mut db = service("db", &["/srv/rows"]);
+        crate::kept::pin(&mut db, node_id(3));
+        site.deploy(vec![db]).unwrap();
+        let said = site.warnings.concat();
+        assert_eq!(said.contains("starts empty, and n2"), warns, "{said}");
+    }
+}
+
+#[test]
 fn path_of_a_removed_node_needs_a_decision() {
     let mut site = Site::new(&[(2, "/srv/rows", files())]);
     site.deploy(vec![service("db", &["/srv/rows"])]).unwrap();
