@@ -64,13 +64,17 @@ impl Builder {
         client: Arc<dyn Client>,
         progress: ProgressSender,
     ) -> Result<BuiltImage, Error> {
-        if let Some(platform) = self.foreign_platform(&build)?
-            && let Some(built) = self
-                .host
-                .build_elsewhere(&platform, &build, &client, &progress)
-                .await
-        {
-            return built;
+        if let Some(platform) = self.foreign_platform(&build)? {
+            let elsewhere = (self.host).build_elsewhere(&platform, &build, &client, &progress);
+            if let Some(built) = elsewhere.await {
+                return built;
+            }
+            let note = format!(
+                "No node can build for {platform}, so RUN needs an emulator on this one. \
+                 A worker-only node does not build."
+            );
+            // A client that has gone is noticed with the next event.
+            let _ = progress.send(Progress::Warning(note)).await;
         }
         self.build_here(build, client, progress).await
     }

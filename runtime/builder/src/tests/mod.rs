@@ -428,3 +428,18 @@ async fn steps_after_a_repeated_one_see_its_new_files() {
         assert_eq!(machine.host.files(&built.unwrap().image), [name, "z"]);
     }
 }
+
+#[tokio::test]
+async fn run_for_a_platform_without_a_node_says_what_it_needs() {
+    let machine = Machine::start().await;
+    for (step, warns) in [("RUN true", true), ("ENV a=b", false)] {
+        let options = Options {
+            platform: "linux/riscv64".into(),
+            ..Options::default()
+        };
+        let file = format!("FROM alpine\n{step}\n");
+        let said = format!("{:?}", machine.build_with(&file, options).await.1);
+        let warning = "No node can build for linux/riscv64";
+        assert_eq!(said.contains(warning), warns, "{said}");
+    }
+}
