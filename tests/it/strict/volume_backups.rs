@@ -175,11 +175,18 @@ fn survives_kills(workload: Workload) {
     until_value("the removal of the shadow", has_shadow, |has| !has);
 
     set_labels(&cluster.manager, &[".pause=1ms"]);
-    let error = cluster.manager.line("volume backup data").failed();
-    assert!(
-        error.contains("paused for more than 1ms") && !is_paused(),
-        "{error}"
-    );
+    let gives_up = || {
+        let error = cluster.manager.line("volume backup data").failed();
+        assert!(
+            error.contains("paused for more than 1ms") && !is_paused(),
+            "{error}"
+        );
+    };
+    gives_up();
+    // The repository is then that of the last backup.
+    let update = "service update -d --label-rm wsw.volume.backup.to db";
+    cluster.manager.line(update).ok();
+    gives_up();
 }
 
 mod long {
