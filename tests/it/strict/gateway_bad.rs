@@ -337,11 +337,9 @@ mod long {
             "--no-sessionid",
             "-Z",
         ]);
-        let count = sized(200, 5_000);
-        assert_eq!(
-            handshakes.slots("https://a.internal/", count),
-            vec!["web.1"; count]
-        );
+        for _ in 0..sized(1, 25) {
+            assert_eq!(handshakes.slots("https://a.internal/", 200), ["web.1"; 200]);
+        }
         for mut client in flood {
             assert!(client.rest().is_some(), "a slow client is disconnected");
         }

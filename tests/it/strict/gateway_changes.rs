@@ -92,12 +92,12 @@ impl Traffic {
     }
 
     fn wait_for_more(&self) {
-        let wanted = self.answered.load(Relaxed) + sized(200, 20_000);
-        until_value(
-            "more answers",
-            || self.answered.load(Relaxed),
-            |it| *it >= wanted,
-        );
+        // In steps, so that the time limit demands no rate.
+        for _ in 0..sized(1, 100) {
+            let answered = || self.answered.load(Relaxed);
+            let wanted = answered() + 200;
+            until_value("more answers", answered, |it| *it >= wanted);
+        }
     }
 }
 

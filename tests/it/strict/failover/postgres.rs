@@ -69,6 +69,8 @@ mod long {
 
     fn promoted_copies_pass_amcheck(kind: &'static str, rounds: usize) {
         require!(Root, programs(), LoopDisk::available(kind));
+        // The next snapshot comes after 50 times the last pause, which takes seconds on a busy machine.
+        crate::harness::multiply_limits(4);
         let (mut cluster, _disks) = database(kind, 1_024, SERVER);
         within(&cluster.workers[0], "pgbench -i -q");
         let labels = "--label-add wsw.volume.standby=1s --label-add wsw.volume.standby.pause=1m --label-add wsw.volume.failover=5m";
