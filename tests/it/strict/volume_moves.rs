@@ -244,7 +244,7 @@ mod long {
 
     #[test]
     fn many_small_files() {
-        crate::harness::multiply_limits(sized(1, 6));
+        crate::harness::multiply_limits(sized(1, 16));
         let cluster = Workload::Wasm.database(&[]);
         let directories = sized(2, 1_000);
         let file =
