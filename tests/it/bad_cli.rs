@@ -115,9 +115,9 @@ const CASES: &[Case] = &[
         &["10.0.0.0/31", "at most 30"],
     ),
     case(
-        "network create -d overlay -o com.docker.network.driver.mtu=900 x",
+        "network create -d overlay -o com.docker.network.driver.mtu=67 x",
         1,
-        &["com.docker.network.driver.mtu", "900"],
+        &["com.docker.network.driver.mtu", "67"],
     ),
     case("network create -d overlay --label =b x", 125, &["label"]),
     case("network create -d overlay a/b", 1, &["name"]),
