@@ -410,6 +410,8 @@ impl Operator {
     pub fn repair(&mut self) {
         self.note("repair");
         self.file.replicas = self.file.replicas.max(1);
+        // A project is refused while a global service mounts a volume with a standby.
+        self.file.is_global &= !self.file.has_standbys;
         let mut refusal = String::new();
         until("the application to run again", || {
             self.gather_nodes();
