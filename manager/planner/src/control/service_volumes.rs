@@ -141,6 +141,19 @@ impl<'a> Volume<'a> {
             None => !self.is_split(view),
         })
     }
+
+    fn why_homeless(&self, view: &Store) -> String {
+        match self.name {
+            "" => "an anonymous volume has no home in the swarm".to_owned(),
+            name if self.spec.mode.is_global() => format!(
+                "volume {name} has no home in a global service, which uses a separate one on each node; make the service replicated, or remove its mount"
+            ),
+            name if self.is_split(view) => format!(
+                "volume {name} has no home in the swarm, because each node has its own; let the replicas share one with the label {SCOPE}=cluster"
+            ),
+            name => format!("volume {name} has no home in the swarm"),
+        }
+    }
 }
 
 /// Returns the reasons why a schedule would make no backup, and warnings of volumes that it leaves out.
@@ -154,14 +167,7 @@ fn check_backups(view: &Store, spec: &ServiceSpec) -> (Vec<String>, Vec<String>)
         if backups.schedule.is_none() {
             continue;
         }
-        let name = Some(volume.name).filter(|name| !name.is_empty());
-        let homeless = match name {
-            Some(name) if volume.is_split(view) => format!(
-                "volume {name} has no home in the swarm, because each node has its own; let the replicas share one with the label {SCOPE}=cluster"
-            ),
-            Some(name) => format!("volume {name} has no home in the swarm"),
-            None => "an anonymous volume has no home in the swarm".to_owned(),
-        };
+        let homeless = volume.why_homeless(view);
         match (backups.to, backups.secret) {
             (None, _) => faults.push(format!("also set {}", BACKUP_TO)),
             (_, None) => faults.push(format!("also set {}", BACKUP_SECRET)),
@@ -203,8 +209,7 @@ fn check_standbys(view: &Store, spec: &ServiceSpec) -> Result<()> {
         if volume.has_home(view) {
             wanted.push(settings);
         } else if own.is_some_and(|own| own.contains_key(STANDBY)) {
-            let why = format!("volume {:?} has no home in the swarm", volume.name);
-            return Err(labels::refused(STANDBY, why));
+            return Err(labels::refused(STANDBY, volume.why_homeless(view)));
         }
     }
     let own = [&spec.annotations.labels];

@@ -182,7 +182,7 @@ fn schedule_without_a_repository_or_a_home_is_refused() {
         .labels = labels;
     let error =
         crate::control::service_volumes::check_service(&world.store, None, &spec).unwrap_err();
-    assert!(error.message.contains("has no home"), "{error}");
+    assert!(error.message.contains("in a global service"), "{error}");
 }
 
 #[test]
