@@ -33,6 +33,8 @@ const OLD: &str = ".old-";
 /// The copies of a standby, and what its home knows of them.
 pub(super) const STANDBY: &str = ".standby-";
 pub(super) const SENT: &str = ".sent-";
+/// Exists if `volumes/` is an ext4 file system of its own.
+const LOST_AND_FOUND: &str = "lost+found";
 /// Bytes of a volume's name in that of its old copy. The copy of a longer one never expires.
 const MAX_OLD_NAME: usize = 210;
 /// Size of `volume.json`. Labels and options come through the API, whose bodies have at most 1 MiB.
@@ -124,7 +126,7 @@ pub(super) fn scan(directory: &Path) -> io::Result<Vec<(String, Option<Meta>)>> 
             }
             continue;
         }
-        if [REMOVED, RECEIVED, OLD, STANDBY, SENT]
+        if [REMOVED, RECEIVED, OLD, STANDBY, SENT, LOST_AND_FOUND]
             .iter()
             .any(|prefix| name.starts_with(prefix))
         {

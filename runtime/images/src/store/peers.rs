@@ -256,7 +256,8 @@ impl Images {
             self.keep_list(list, vec![digest.clone()], names).await?;
         }
         self.downloads.forget(wants.iter().map(|want| &want.digest));
-        tracing::info!(image = request.reference, "image copied from another node");
+        let image = reference.map_or(top, |_| &request.reference);
+        tracing::info!(image, "image copied from another node");
         Ok(Some(PullResult {
             image: digest,
             digest: top.to_owned(),
