@@ -23,14 +23,19 @@ const LIMITS: [&str; 6] = [
     "30",
 ];
 
-/// Cgroups of a task's container, one per hierarchy.
-fn groups(node: &Node, service: &str) -> Vec<PathBuf> {
+/// Name of the cgroups of a task's container: its full id.
+fn group_name(node: &Node, service: &str) -> String {
     let short = container_of(node, service);
     let found = node.json(&format!("/containers/{short}/json"));
-    let id = found["Id"].as_str().expect("it runs");
+    found["Id"].as_str().expect("it runs").to_owned()
+}
+
+/// Cgroups of a task's container, one per hierarchy.
+fn groups(node: &Node, service: &str) -> Vec<PathBuf> {
+    let name = group_name(node, service);
     group_bases(node.data_root())
         .into_iter()
-        .map(|base| base.join("oci").join(id))
+        .map(|base| base.join("oci").join(&name))
         .filter(|group| group.is_dir())
         .collect()
 }
@@ -230,11 +235,11 @@ fn a_daemon_works_inside_a_container() {
         guest("tick").display()
     ))
     .ok();
-    let task = node.running("box").into_keys().next().expect("it runs");
+    let name = group_name(&node, "box");
     let all = below(&group.0);
     let container: Vec<_> = all
         .iter()
-        .filter(|group| group.ends_with(&task))
+        .filter(|group| group.ends_with(&name))
         .cloned()
         .collect();
     for (names, values) in &FORCED {
