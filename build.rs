@@ -20,9 +20,12 @@ fn main() {
         link_with("-Wl,--allow-shlib-undefined");
     }
     if variable("PROFILE") == "release" && links_with_lld() {
-        // Both make the binary smaller. The first merges identical functions. Do not extend it to data with
-        // `--ignore-data-address-equality`: on armhf, lld then merges references to different strings.
-        link_with("-Wl,--icf=all");
+        // Both make the binary smaller.
+        if can_merge_functions() {
+            // Do not extend this to data with `--ignore-data-address-equality`: on armhf, lld then merges
+            // references to different strings.
+            link_with("-Wl,--icf=all");
+        }
         if old_glibc.is_none() && glibc_version() >= Some(PACKED_RELOCATIONS) {
             link_with("-Wl,-z,pack-relative-relocs");
         }
@@ -44,6 +47,13 @@ fn variable(name: &str) -> String {
 fn output(program: &str, arguments: &[&str]) -> Option<String> {
     let output = Command::new(program).args(arguments).output().ok()?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
+}
+
+/// On arm64, two instructions load an address from the GOT, and the compiler may move one of them into a
+/// function of its own. If lld merges such functions, the program silently loads another address (LLVM issue
+/// 129122).
+fn can_merge_functions() -> bool {
+    variable("CARGO_CFG_TARGET_ARCH") != "aarch64"
 }
 
 /// Toolchains that contain lld use it for x86_64, unless flags choose another linker.
