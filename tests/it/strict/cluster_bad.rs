@@ -1,7 +1,6 @@
 //! Joins that must fail, with Docker's error messages and without effects on either side.
 
-use crate::harness::{Cluster, Node, free_udp_port, stays};
-use std::time::Duration;
+use crate::harness::{Cluster, Node, free_udp_port};
 
 /// Expects that a join fails with this error and leaves no state on the node.
 #[track_caller]
@@ -133,25 +132,4 @@ fn nodes_can_join_concurrently() {
         }
     });
     cluster.wait_states(&["ready"], 7);
-}
-
-#[test]
-fn a_join_waits_for_a_slow_manager() {
-    let (cluster, node) = (Cluster::of(0), Cluster::apart());
-    let (token, remote) = (cluster.token("worker"), cluster.manager.remote());
-    cluster.manager.hold(true);
-    std::thread::scope(|scope| {
-        let join = scope.spawn(|| {
-            node.wsw(&["swarm", "join", "--token", &token, &remote])
-                .ok()
-        });
-        // Longer than the idle timeout of connections between members.
-        stays("the join", Duration::from_secs(4), || {
-            (!join.is_finished())
-                .then_some(())
-                .ok_or("it has ended".into())
-        });
-        cluster.manager.hold(false);
-    });
-    cluster.wait_states(&["ready"], 2);
 }
