@@ -59,7 +59,9 @@ fn read_attribute(order: &mut Order, key: &str, value: &str) -> Result<(), Statu
         "push-by-digest" if is_true(value) => {
             return Err(unsupported("push-by-digest", "push the image with a tag"));
         }
-        "tar" if !is_true(value) => return Err(unsupported("tar=false", "unpack the archive")),
+        "tar" if !is_true(value) && order.output == Output::ImageArchive => {
+            return Err(unsupported("tar=false", "unpack the archive"));
+        }
         // Layers are unpacked with their first container, and the image has no attestations or metadata of
         // its build. Clients send these by themselves.
         "push-by-digest"
@@ -196,6 +198,17 @@ mod tests {
         assert!(
             with("app", "rewrite-timestamp").unwrap().warnings[0].contains("rewrite-timestamp")
         );
+    }
+
+    #[test]
+    fn only_an_image_archive_refuses_tar_false() {
+        let kinds = ["image", "local", "tar", "docker", "oci"];
+        let refused = kinds.into_iter().filter(|kind| {
+            let mut request = request(kind, "app");
+            (request.exporters[0].attributes).insert("tar".into(), "false".into());
+            check(&request).is_err()
+        });
+        assert_eq!(Vec::from_iter(refused), ["docker", "oci"]);
     }
 
     #[test]
