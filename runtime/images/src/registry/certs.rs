@@ -120,12 +120,20 @@ impl Certs {
     }
 }
 
+/// Takes certificates and keys from either file, because releases up to 0.2.0 did.
 fn identity(certificate: &[u8], key: &[u8]) -> Result<Identity, Box<dyn std::error::Error>> {
-    let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<_, _>>()?;
-    Ok(wsw_x509::identity(
-        chain,
-        PrivateKeyDer::from_pem_slice(key)?,
-    )?)
+    let both = [certificate, b"\n", key].concat();
+    let mut chain: Vec<_> = CertificateDer::pem_slice_iter(&both).collect::<Result<_, _>>()?;
+    let mut seen = std::collections::HashSet::new();
+    chain.retain(|it| seen.insert(it.to_vec()));
+    let mut failure = "its key file holds no private key in PEM".into();
+    for key in PrivateKeyDer::pem_slice_iter(&both) {
+        match wsw_x509::identity(chain.clone(), key?) {
+            Ok(identity) => return Ok(identity),
+            Err(error) => failure = error.into(),
+        }
+    }
+    Err(failure)
 }
 
 /// Rules for connections to registries.
@@ -152,6 +160,21 @@ impl Trust {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finds_the_certificate_and_its_key_in_either_file() {
+        let [(certificate, key), (_, other_key)] = ["own", "other"].map(|name| {
+            let pair = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+            (pair.cert.pem(), pair.signing_key.serialize_pem())
+        });
+        let reads =
+            |first: &str, second: &str| identity(first.as_bytes(), second.as_bytes()).is_ok();
+        assert!(reads(certificate.trim(), &key) && reads(&key, &certificate));
+        assert!(reads(&format!("{certificate}{key}"), ""));
+        assert!(reads(&certificate, &format!("{other_key}{key}")));
+        assert!(reads(&certificate, &format!("{key}{other_key}")));
+        assert!(!reads(&certificate, &other_key) && !reads(&certificate, ""));
+    }
 
     #[test]
     fn reports_incomplete_certificate_pairs() {
