@@ -50,8 +50,8 @@ struct Locked {
     components: Vec<Component>,
 }
 
-/// Features of a host by name, each `required` or `optional`.
-type Requirements = BTreeMap<String, Value>;
+/// Features of a host by name, each `required` or `optional`. Anything but an object names none.
+type Requirements = Value;
 
 #[derive(Deserialize)]
 struct Variable {
@@ -117,11 +117,9 @@ struct ContentRef {
 pub(crate) fn read(json: &[u8]) -> Result<(Application, Vec<PackagedFile>), String> {
     let locked: Locked = serde_json::from_slice(json).map_err(|error| error.to_string())?;
     let routes = routes(&locked)?;
-    let of_components = locked
-        .components
-        .iter()
-        .flat_map(|it| &it.host_requirements);
-    let mut needs = locked.host_requirements.iter().chain(of_components);
+    let of_components = locked.components.iter().map(|it| &it.host_requirements);
+    let all = std::iter::once(&locked.host_requirements).chain(of_components);
+    let mut needs = all.filter_map(Value::as_object).flatten();
     if let Some((name, _)) =
         needs.find(|(name, need)| *need != "optional" && *name != "local_service_chaining")
     {
@@ -252,6 +250,7 @@ mod tests {
             ],
             "components": [{
                 "id": "a", "source": {"digest": "sha256:m"}, "config": {"own": "{{ key }}"},
+                "host_requirements": null,
                 "files": [{"path": "/x/y", "inline": "aGk"}, {"path": "z", "digest": "sha256:z"}],
             }],
         })
