@@ -65,7 +65,9 @@ impl Transport {
         let make = || async move {
             let builder = wsw_x509::http_client()
                 .map_err(|error| {
-                    Error::Temporary(format!("invalid proxy: {}", chain(&error.without_url())))
+                    let names = "HTTP_PROXY, HTTPS_PROXY or ALL_PROXY";
+                    let why = chain(&error.without_url());
+                    Error::Temporary(format!("invalid proxy in the daemon's {names}: {why}"))
                 })?
                 .user_agent(USER_AGENT)
                 .connect_timeout(CONNECT_TIMEOUT)
