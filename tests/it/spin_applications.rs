@@ -60,7 +60,20 @@ fn components_get_their_own_routes_variables_and_files() {
         &format!("http://{}/health", lab.0),
         "HttpRequestDenied",
     );
-    wait_logged(node, "shop", "label wsw.wasm.sqlite");
+    wait_logged(node, "shop", "container label wsw.wasm.sqlite");
+}
+
+#[test]
+fn the_log_names_the_list_of_the_manifest_that_lacks_a_store() {
+    let node = Node::swarm();
+    let manifest = application(&node, &guest("spin_lab"), MANIFEST);
+    let stores =
+        "--container-label wsw.wasm.keyvalue=swarm:shop --container-label wsw.wasm.sqlite=orders";
+    let (lab, _) = Lab::create(&node, &format!("{PASSWORD} {stores}"), manifest);
+    lab.refuses("users/ann/put", "a b", "AccessDenied");
+    wait_logged(&node, "shop", "key_value_stores in spin.toml");
+    lab.refuses("users/ann/sqlite", "select 1", "AccessDenied");
+    wait_logged(&node, "shop", "sqlite_databases in spin.toml");
 }
 
 mod long {

@@ -214,7 +214,7 @@ fn only_listed_destinations_are_reachable() {
                 answers[to_http]
             );
         }
-        assert!(logs.contains("169.254.169.254:80 was refused: to allow it, add it to the label wsw.wasm.allow-outbound"), "{service}: {logs}");
+        assert!(logs.contains("169.254.169.254:80 was refused: to allow it, add it to the container label wsw.wasm.allow-outbound"), "{service}: {logs}");
     }
 }
 

@@ -39,6 +39,9 @@ impl Bucket {
         let is_listed = guest
             .manifest()
             .is_none_or(|own| own.stores.contains(&name));
+        if !is_listed {
+            super::not_listed(&task, "key_value_stores");
+        }
         is_listed.then_some(Self { task, name })
     }
 

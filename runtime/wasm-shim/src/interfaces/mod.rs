@@ -65,6 +65,13 @@ pub fn add_to_linker(linker: &mut Linker<ComponentGuest>) -> wasmtime::Result<()
 /// Writes to the task's log which label an interface needs, and what the label names.
 fn refused(task: &Task, interface: &str, what: &str, label: &str) {
     task.net.note(interface, || {
-        format!("wsw: {interface} was refused: to allow it, name {what} for it in the label {label} of the service")
+        format!("wsw: {interface} was refused: to allow it, name {what} for it in the container label {label}")
+    });
+}
+
+/// Writes to the task's log which key of a Spin manifest lacks the store that a component opened.
+fn not_listed(task: &Task, key: &str) {
+    task.net.note(key, || {
+        format!("wsw: a store was refused: to allow it, add its name to the component's {key} in spin.toml")
     });
 }

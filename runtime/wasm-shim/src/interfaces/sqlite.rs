@@ -99,6 +99,7 @@ impl Connection {
             return Err(Error::AccessDenied);
         };
         if (task.spec.manifest(component)).is_some_and(|own| !own.databases.contains(&name)) {
+            super::not_listed(&task, "sqlite_databases");
             return Err(Error::AccessDenied);
         }
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);

@@ -354,7 +354,7 @@ impl TaskNet {
     fn refused(&self, target: &str) {
         self.note(target, || {
             format!(
-                "wsw: {target} was refused: to allow it, add it to the label {} of the service",
+                "wsw: {target} was refused: to allow it, add it to the container label {}",
                 wsw_api::labels::ALLOW_OUTBOUND
             )
         });
