@@ -44,6 +44,7 @@ pub fn read(view: &Store, node: NodeId, call: &Call) -> Result<Reply> {
 /// Returns a value for an operator.
 pub fn find<'a>(view: &'a Store, name: &Key) -> Result<&'a Value> {
     let Key { store, bucket, key } = name;
+    check_exists(view, store)?;
     let missing = || format!("store {store} has no key {key:?} in bucket {bucket:?}");
     (view.values().get(name)).ok_or_else(|| Error::not_found(missing()))
 }

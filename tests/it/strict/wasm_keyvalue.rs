@@ -74,6 +74,10 @@ fn guests_and_operators_share_a_store_that_is_backed_up() {
             .failed()
             .contains("no key \"large\"")
     );
+    for command in ["kv get shpo visits", "kv rm shpo visits"] {
+        let error = manager.line(command).failed();
+        assert!(error.contains("no such store: shpo"), "{error}");
+    }
 
     let (backup, restored) = (manager.directory().join("backup"), Cluster::apart());
     manager
