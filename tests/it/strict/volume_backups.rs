@@ -234,7 +234,8 @@ mod long {
                 "there is no directory /no/such/disk",
             ),
             ("backup data --to backups", "absolute path"),
-            ("backup other", "has no repository"),
+            ("backup other", "volume other has no claim"),
+            ("snapshots other", "has no repository"),
             ("restore -f data --at 2001-01-01", "no such snapshot"),
             ("cancel data", "no move, restore or backup in progress"),
         ] {

@@ -41,7 +41,7 @@ pub use cluster::check as check_cluster;
 pub(crate) use delivery::check_tag;
 pub use node::check_demotion;
 pub use sources::secret_of_source;
-pub use volume::check_promotion;
+pub use volume::{check_promotion, find as find_claim};
 
 /// Guards and changes for the log, and the answer for the caller once they are applied.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -27,7 +27,7 @@ fn done(guards: Vec<Guard>, change: Change) -> Decision {
     }
 }
 
-fn find<'a>(view: &'a Store, name: &str) -> Result<&'a Arc<VolumeClaim>> {
+pub fn find<'a>(view: &'a Store, name: &str) -> Result<&'a Arc<VolumeClaim>> {
     view.volume_claim(name)
         .ok_or_else(|| Error::not_found(format!("volume {name} has no claim in this swarm")))
 }

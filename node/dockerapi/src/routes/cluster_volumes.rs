@@ -71,7 +71,10 @@ pub async fn promote(call: Call) -> Answer {
 
 /// `POST /wsw/volumes/{name}/backup?to=URL&secret=NAME`: begins a backup.
 pub async fn back_up(call: Call) -> Answer {
-    let (name, repository) = (call.name.clone(), repository(&call, &view(&call).await?)?);
+    let store = view(&call).await?;
+    // First, because a mistyped volume has no repository either.
+    control::find_claim(&store, &call.name)?;
+    let (name, repository) = (call.name.clone(), repository(&call, &store)?);
     call.write(Write::BackUpVolume { name, repository }).await?;
     call::empty()
 }
