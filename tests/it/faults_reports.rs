@@ -36,6 +36,20 @@ fn the_leader_logs_a_lost_node_by_name() {
     wait_logged(&cluster.manager, &["node is back", &id]);
 }
 
+#[test]
+fn a_task_is_orphaned_since_its_node_is_down() {
+    let mut cluster = Cluster::of(1);
+    let create = "service create -d --name web --constraint node.role==worker";
+    let create = format!("{create} {}", guest_path("hello_http"));
+    cluster.manager.line(&create).ok();
+    cluster.manager.wait_running("web", 1);
+    let id = cluster.workers[0].id();
+    cluster.workers[0].kill();
+    let task = cluster.manager.wait_task("web", "orphaned");
+    let node = cluster.manager.json(&format!("/nodes/{id}"));
+    assert_eq!(task["Status"]["Timestamp"], node["UpdatedAt"]);
+}
+
 mod long {
     use super::*;
 

@@ -104,12 +104,13 @@ impl<'a> Writer<'a> {
     /// Converts the status. A live task on a node that is down is shown as orphaned, because its
     /// last reported state may be outdated.
     fn status(&self, task: &Task) -> api::TaskStatus {
-        let lost = task.is_placed()
-            && task.status.state.is_live()
-            && task.node.is_some_and(|id| self.store.is_down(&id));
+        let is_live = task.is_placed() && task.status.state.is_live();
+        let down = task.node.filter(|id| is_live && self.store.is_down(id));
+        let down = down.and_then(|id| self.store.node(&id));
         let is_kept = task.desired.wants_run() && self.store.is_kept_offline(task);
-        let orphaned = lost.then(|| TaskStatus {
+        let orphaned = down.map(|node| TaskStatus {
             state: TaskState::Orphaned,
+            at: node.meta.updated_at.max(task.status.at),
             message: "node is down".into(),
             err: (volumes::anchor(self.store, task).filter(|_| task.desired.wants_run()))
                 .and_then(|claim| volumes::obstacle(self.store, claim))
