@@ -84,6 +84,25 @@ fn builds_wasm_images_without_a_base() {
 }
 
 #[test]
+fn wasm_in_a_linux_image_names_the_missing_platform() {
+    require!(Root);
+    let node = node();
+    let program = std::fs::read(guest("sum")).expect("the guest is built");
+    let file = b"FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
+    let directory = context(&node, &[("Dockerfile", file), ("app.wasm", &program)]);
+    build(&node, &directory, &["-t", "sum"]).ok();
+    let hint = "build it for the platform wasi/wasm";
+    let run = node.line("run --rm sum");
+    assert!(run.code == 126 && run.err.contains(hint), "{run}");
+    node.line("service create -d --name sum --restart-condition none sum")
+        .ok();
+    until("the hint in the task's error", || {
+        let tasks = node.line("service ps --no-trunc sum").ok();
+        tasks.contains(hint).then_some(()).ok_or(tasks)
+    });
+}
+
+#[test]
 fn second_build_takes_its_steps_from_the_cache() {
     require!(Root);
     let mut node = node();

@@ -43,10 +43,12 @@ pub(crate) fn of_task(step: &str, program: &str, refusal: Refusal) -> Error {
         return refusal.into();
     };
     let text = as_runc(text, program);
+    let code = exit_code(&text);
+    let hint = platform_hint(program, code);
     Error::NotStarted {
-        code: exit_code(&text),
+        code,
         why: format!(
-            "starting container failed: failed to {step} task for container: failed to {step} shim task: {text}"
+            "starting container failed: failed to {step} task for container: failed to {step} shim task: {text}{hint}"
         ),
     }
 }
@@ -57,7 +59,10 @@ pub(crate) fn of_standalone(step: &str, program: &str, refusal: Refusal) -> Erro
     match of_exec(program, refusal) {
         Error::NotStarted { code, why } => Error::NotStarted {
             code,
-            why: format!("failed to {step} task for container: failed to {step} shim task: {why}"),
+            why: format!(
+                "failed to {step} task for container: failed to {step} shim task: {why}{}",
+                platform_hint(program, code)
+            ),
         },
         other => other,
     }
@@ -72,6 +77,14 @@ pub(crate) fn of_exec(program: &str, refusal: Refusal) -> Error {
     Error::NotStarted {
         code: exit_code(&text),
         why: format!("{text}: unknown"),
+    }
+}
+
+/// Follows Docker's text, which blames permissions if a WebAssembly program is in a Linux image.
+fn platform_hint(program: &str, code: u32) -> &'static str {
+    match code == NOT_EXECUTABLE && program.ends_with(".wasm") {
+        true => "; this is a Linux image, build it for the platform wasi/wasm",
+        false => "",
     }
 }
 
