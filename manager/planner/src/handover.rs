@@ -145,15 +145,17 @@ pub(crate) fn check_start(view: &Store, old: &ServiceSpec, new: &Arc<ServiceSpec
     Ok(())
 }
 
-/// True if a task of a service with this name, even a removed one, can write to some of the data. A node
-/// that is down is not waited for: when it returns, it starts no task before the old one has exited.
+/// True if a task of a service with this name, even a removed one, can write to some of the data. On a node
+/// that is down, it is enough that the task was told to stop: when the node returns, it starts no task before
+/// that one has exited. A replica that a rolling update has not reached yet would keep running.
 fn has_writer(view: &Store, name: &str, given: &[Use]) -> bool {
     let services = view.all_services().filter(|service| service.name() == name);
     let mut tasks = services.flat_map(|service| view.tasks_of_service(&service.id));
     tasks.any(|task| {
-        let is_reached = task.node.is_none_or(|node| !view.is_down(&node));
+        let is_down = task.node.is_some_and(|node| view.is_down(&node));
+        let is_awaited = !is_down || task.desired.wants_run();
         let template = view.template(&task.service, task.template);
-        let live = template.filter(|_| task.status.state.is_live() && is_reached);
+        let live = template.filter(|_| task.status.state.is_live() && is_awaited);
         live.is_some_and(|own| {
             let written = data::uses(&own.spec.container, &own.annotations.labels);
             data::contested(given, &written).next().is_some()

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::labels::AFTER;
+use wsw_api::object::NodeState;
 use wsw_api::release::{DEFAULT_TIMEOUT, Part, Release, State, Step};
-use wsw_api::spec::{Mount, MountKind, PortConfig, ServiceSpec};
+use wsw_api::spec::{Availability, Mount, MountKind, PortConfig, ServiceSpec};
 use wsw_api::task::{Task, TaskState};
 use wsw_api::time::SECOND;
 
@@ -196,6 +197,50 @@ fn service_that_stays_lets_go_of_a_volume_first() {
     )
     .unwrap();
     assert_eq!(finish(&mut world, false), State::Complete);
+}
+
+#[test]
+fn replica_on_a_lost_node_holds_its_volume_until_it_is_told_to_stop() {
+    for (replicas, is_handed_over) in [(1, true), (2, false)] {
+        let giver = |sources| ServiceSpec {
+            mode: spec("", replicas).mode,
+            ..service("a", sources)
+        };
+        let mut world = deployed(vec![giver(&["rows", "files"])]);
+        begin(&mut world, vec![giver(&["rows"]), service("b", &["files"])]).unwrap();
+        world.lead();
+        world.node_status(1, NodeState::Down);
+        world.lead();
+        assert_eq!(names(&world).contains(&"app_b"), is_handed_over);
+        if !is_handed_over {
+            world.node_status(1, NodeState::Ready);
+            assert_eq!(finish(&mut world, false), State::Complete);
+        }
+    }
+}
+
+#[test]
+fn kept_task_holds_its_volume_until_its_node_is_drained_or_its_service_removed() {
+    let giver = |sources| {
+        let mut spec = service("a", sources);
+        (spec.annotations.labels).insert("wsw.offline".into(), "keep".into());
+        spec
+    };
+    for stays in [true, false] {
+        let mut world = deployed(vec![giver(&["files"])]);
+        world.node_status(1, NodeState::Down);
+        let mut specs = vec![service("b", &["files"])];
+        specs.extend(stays.then(|| giver(&[])));
+        begin(&mut world, specs).unwrap();
+        world.lead();
+        world.lead();
+        assert_eq!(names(&world), [if stays { "app_a" } else { "app_b" }]);
+        world.set_node(1, |node| node.spec.availability = Availability::Drain);
+        // One round stops the task, and the next continues the release.
+        world.lead();
+        world.lead();
+        assert!(names(&world).contains(&"app_b"));
+    }
 }
 
 #[test]
