@@ -1,7 +1,10 @@
 //! HTTP behaviour of a wasi:http service behind its published port: HTTP/1.1 and HTTP/2, streaming
 //! in both directions, and connections of slow or wrong clients.
 
-use crate::harness::{Client, Node, WAIT_TIMEOUT, lab, settled, shims_below, until, until_value};
+use crate::harness::{
+    Client, Node, Prerequisite, WAIT_TIMEOUT, lab, require, settled, shims_below, until,
+    until_value,
+};
 use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, StreamBody};
@@ -23,6 +26,8 @@ pub const ONE: &[&str] = &[
 
 #[test]
 fn removed_service_leaves_no_code_in_its_shim() {
+    // A shim is not dumpable, so only root can read its memory map.
+    require!(Prerequisite::Root);
     let node = Node::swarm();
     assert_eq!(Client::connect(lab(&node, &[])).get("/request").0, 200);
     let shim = shims_below(node.directory())[0];

@@ -13,7 +13,6 @@ fn the_node_reports_the_isolation() {
         ("NoNewPrivs", "1"),
         ("CapEff", "0000000000000000"),
         ("CapPrm", "0000000000000000"),
-        ("Groups", ""),
     ] {
         assert_eq!(status[name], wanted, "{name}");
     }
@@ -54,6 +53,7 @@ fn the_node_reports_the_isolation() {
             vec![uid.as_str(); 4]
         );
         assert!(uid != "0" && features.contains(&"user"));
+        assert_eq!(status["Groups"], "");
     }
     assert!(
         ground.node.log().contains(inspected.trim()),

@@ -177,6 +177,8 @@ mod tests {
 
     #[tokio::test]
     async fn selects_and_stores_the_best_working_runtime() {
+        // With hybrid cgroups, a probe of crun mounts a file system.
+        wsw_test_support::require!(wsw_test_support::prerequisites::Prerequisite::Root);
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("bin");
         std::fs::create_dir(&path).unwrap();
