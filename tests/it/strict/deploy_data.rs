@@ -3,14 +3,17 @@
 use crate::harness::gateway::Kind;
 use crate::harness::project::{PATIENT, Project};
 use crate::harness::{
-    Cluster, Node, Prerequisite::Program, Root, for_each_kind, require, run, until_value,
+    Cluster, Follow, Node, Prerequisite::Program, Root, for_each_kind, require, run, stays,
+    until_value,
 };
 use std::path::Path;
+use std::time::Duration;
 
 for_each_kind!(
     anonymous_volume_and_path_survive_updates;
     long:
     successors_never_write_beside_a_stopping_task,
+    release_waits_for_a_kept_writer,
     existing_data_is_adopted_and_shared
 );
 
@@ -98,6 +101,44 @@ fn successors_never_write_beside_a_stopping_task(kind: Kind) {
     let create = "service create -d --name other --stop-grace-period 1s --mount source=app_rows,target=/data";
     node.line_with(create, &[&[image], &command]).ok();
     wait_turns(&rows, "abc");
+}
+
+fn release_waits_for_a_kept_writer(kind: Kind) {
+    let mut cluster = swarm(kind, 1);
+    cluster.set_availability(&cluster.manager, "drain");
+    cluster.manager.line("swarm update --offline keep").ok();
+    let file = |others: &str, name: &str| {
+        let keys = writing(kind, name);
+        format!(
+            "services: {{{others}{name}: {{{keys}, volumes: ['rows:/data']}}}}\nvolumes: {{rows: {{}}}}"
+        )
+    };
+    let project = Project::new(&file("", "a"));
+    project.deploy(&cluster.manager).ok();
+    let rows = cluster.workers[0].volume("app_rows");
+    wait_turns(&rows, "a");
+
+    // The task outlives its daemon.
+    let id = cluster.workers[0].id();
+    cluster.set_heartbeat("1s");
+    cluster.workers[0].terminate();
+    cluster.wait_state(&id, "down");
+    cluster.set_heartbeat("10s");
+
+    let manager = &cluster.manager;
+    let giver = format!("a: {{{}, tmpfs: /data}}, ", writing(kind, "a"));
+    project.compose(&file(&giver, "b"));
+    let _client = Follow::start(&mut project.command(manager, "--yes"));
+    let spec = || manager.line("service inspect app_a").ok();
+    until_value("the giver's update", spec, |spec| spec.contains("tmpfs"));
+    stays("the taker's absence", Duration::from_secs(2), || {
+        let names = manager.line("service ls --format {{.Name}}").ok();
+        (names == "app_a\n").then_some(()).ok_or(names)
+    });
+
+    cluster.workers[0].restart();
+    manager.wait_release("2 complete");
+    wait_turns(&rows, "ab");
 }
 
 fn existing_data_is_adopted_and_shared(kind: Kind) {
