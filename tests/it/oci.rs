@@ -2,8 +2,8 @@
 //! outlive the daemon. Requires root; elsewhere a node reports that it has no containers.
 
 use crate::harness::containers::{
-    self, architecture, bridge, config, contained, docker_save, infinite, node_with_image,
-    shims_of, system, wait_gone,
+    self, architecture, bridge, config, contained, docker_save, node_with_image, shims_of, system,
+    wait_gone,
 };
 use crate::harness::{self, Node, Root, Setup, free_tcp_port, require, run, until, until_value};
 use serde_json::json;
@@ -226,10 +226,13 @@ fn without_root_containers_are_unavailable() {
         ordinary_user: true,
         ..Setup::default()
     });
-    let file = infinite(node.directory());
+    // The image is empty, because only root installs busybox.
+    let layers = [harness::archive::tar_of(&[])];
+    let image = docker_save("empty", &layers, &config(&layers, &json!({"Cmd": ["sh"]})));
+    let file = node.directory().join("empty.tar");
+    std::fs::write(&file, image).unwrap();
     node.wsw(&["load", "-i", &file.to_string_lossy()]).ok();
-    node.wsw(&["service", "create", "-d", "--name", "box", "eon01/infinite"])
-        .ok();
+    node.line("service create -d --name box empty").ok();
     let task = node.wait_task("box", "pending");
     until("the scheduler's reason", || {
         let tasks = node.tasks("box");
