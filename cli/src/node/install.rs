@@ -4,7 +4,7 @@
 
 use super::{
     machine::{Facts, Machine},
-    package::Package,
+    package::{Format, Package},
 };
 use crate::{Session, args::Matches, client::escape, errors::Error, format::natural};
 use std::{
@@ -25,6 +25,12 @@ pub fn choose(machine: &Machine, facts: &Facts, matches: &Matches) -> Result<Pac
     if facts.runs_without_unit && facts.needs(&package) {
         return Err(machine.error(
             "its daemon was not started by wsw.service; replace its binary and restart it by hand",
+        ));
+    }
+    // Without its `--data-root`, the daemon would start as a new node.
+    if facts.has_edited_unit && package.format == Format::Binary && facts.needs(&package) {
+        return Err(machine.error(
+            "/etc/systemd/system/wsw.service was edited, and would be replaced; move your changes to a drop-in with `systemctl edit wsw.service`",
         ));
     }
     Ok(package)

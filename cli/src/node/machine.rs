@@ -38,6 +38,8 @@ pub struct Facts {
     pub version: Option<String>,
     /// That daemon was started by something else than `wsw.service`, which cannot replace it.
     pub runs_without_unit: bool,
+    /// The unit that is installed with a binary has been given flags, variables, a user or other commands.
+    pub has_edited_unit: bool,
 }
 
 /// Returns the value of the last line `NAME=VALUE` in a step's output, or an empty one.
@@ -86,6 +88,7 @@ impl Facts {
             is_packaged: !fact("packaged").is_empty(),
             version: Some(fact("version").to_owned()).filter(|version| !version.is_empty()),
             runs_without_unit: !fact("version").is_empty() && fact("unit").is_empty(),
+            has_edited_unit: !fact("edited_unit").is_empty(),
         })
     }
 

@@ -21,6 +21,9 @@ facts() {
   ! wsw version 2>/dev/null | grep -q 'BuiltWithout:.*manager' || echo worker_only=yes
   echo "version=$(wsw version --format '{{.Server.Version}}' 2>/dev/null)"
   ! systemctl -q is-active wsw.service 2>/dev/null || echo unit=active
+  # Every release's unit has this command, and no variables or user.
+  ! grep -sE '^[[:space:]]*(Exec|Environment|User)' /etc/systemd/system/wsw.service |
+    grep -qvxE 'ExecStart=[^ ]*/wsw daemon( -H fd://)?' || echo edited_unit=yes
 }
 
 # Version 0.1.0 cannot pass its API through ssh, so the machine's own client asks.

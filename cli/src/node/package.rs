@@ -204,6 +204,7 @@ mod tests {
                 is_worker_only,
                 version: version.map(str::to_owned),
                 runs_without_unit: false,
+                has_edited_unit: false,
             };
             Package::choose(Some(directory.path()), &facts).map(|package| package.path)
         };

@@ -159,6 +159,18 @@ fn upgrade_stops_at_the_first_node_that_does_not_return() {
     assert_eq!(versions(), [false; 3]);
     fleet.shell(3, "rm /run/by-hand").ok();
 
+    let unit = "/etc/systemd/system/wsw.service";
+    for edit in [
+        "/^ExecStart/s|$| --data-root /srv/wsw|",
+        "/^ExecStart/aEnvironment=HTTPS_PROXY=proxy",
+    ] {
+        fleet.shell(3, &format!("sed -i.old '{edit}' {unit}")).ok();
+        let error = fleet.wsw("node upgrade").failed();
+        assert!(error.contains(&format!("{unit} was edited")), "{error}");
+        assert_eq!(versions(), [false; 3]);
+        fleet.shell(3, &format!("mv {unit}.old {unit}")).ok();
+    }
+
     fleet.shell(2, "touch /run/broken").ok();
     let error = fleet.wsw("node upgrade --timeout 10s").failed();
     assert!(
