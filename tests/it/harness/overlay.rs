@@ -12,7 +12,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use wsw_test_support::prerequisites::Prerequisite;
 
 /// Script of a server on port 80, or that of the variable `PORT`: `/` is the container's host name,
@@ -279,6 +279,14 @@ impl Conversation {
             Ok(answer) => assert_eq!(answer, line),
             Err(error) => panic!("{line:?} did not come back: {error}"),
         }
+    }
+
+    /// Sends a line and waits until the connection has ended without an answer.
+    #[track_caller]
+    pub fn wait_reset(mut self) {
+        writeln!(self.input, "anybody there?").expect("the client runs");
+        let answer = self.lines.recv_timeout(WAIT_TIMEOUT);
+        assert_eq!(answer, Err(RecvTimeoutError::Disconnected));
     }
 }
 

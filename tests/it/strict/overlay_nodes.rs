@@ -62,6 +62,8 @@ fn containers_reach_each_other_on_all_nodes() {
 
     // The others forget a node that is cut off, and know it again once it is back.
     let cut_off = web[2].address(manager, "front");
+    let mut open = web[0].connect(&cut_off);
+    open.say("before the cut");
     net.isolate(2);
     for client in &web[..2] {
         let names = || client.look_up("a", "tasks.web");
@@ -74,6 +76,7 @@ fn containers_reach_each_other_on_all_nodes() {
             client.load("http://web/").expect("the rest answers");
         }
     }
+    open.wait_reset();
     net.heal();
     until("all to reach each other again", || connected(&cluster));
 }

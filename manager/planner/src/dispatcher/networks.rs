@@ -2,10 +2,10 @@
 //! addresses of the nodes that need them.
 //!
 //! Owns: the derivation of the rows from the store, and their changes in encoded form.
-//! Invariants: a task has a row while it is placed and has not terminated, and a node needs a network's
-//! rows while one of its tasks has a row in it. A standalone container has the rows of a task and
-//! of a service of its own, so that several can have the same alias. The cost of a change depends
-//! on the networks that it touches and on their nodes.
+//! Invariants: a task has a row while it is placed and has not terminated, unless it is no longer wanted
+//! on a node that is down. A node needs a network's rows while one of its tasks has a row in it. A
+//! standalone container has the rows of a task and of a service of its own, so that several can have
+//! the same alias. The cost of a change depends on the networks that it touches and on their nodes.
 
 use super::encoded::EncodedDifferences;
 use super::peers::peer_row;
@@ -311,6 +311,12 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
     let mut addresses = view.addresses(id).iter();
     let own = addresses.find(|own| own.network == network)?;
     let node = view.node(&task.node?)?;
+    let is_down = node.status.state == NodeState::Down;
+    // Without the row, open connections are reset. Their clients would otherwise retransmit for a quarter
+    // of an hour before they reach the successor.
+    if is_down && !task.desired.wants_run() {
+        return None;
+    }
     Some(TaskRow {
         network,
         task: *id,
@@ -323,7 +329,7 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
  || (task.status.state == TaskState::Starting && serves_early(view, &task.service)))
             && task.desired.wants_run()
             // It may stay wanted there: offline, or with its volume.
-            && node.status.state != NodeState::Down,
+            && !is_down,
         relayed: !has_interfaces(node),
         ipv6: None,
     })

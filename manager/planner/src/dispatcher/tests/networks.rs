@@ -11,7 +11,7 @@ use wsw_api::entry::{Change, NewTask, NewTasks};
 use wsw_api::feature::{Feature, announce};
 use wsw_api::id::NetworkId;
 use wsw_api::network::{AllocatedPool, Allocation, Network, NetworkAddress, NetworkAttachment};
-use wsw_api::object::{Meta, Service, Template};
+use wsw_api::object::{Meta, NodeState, Service, Template};
 use wsw_api::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 use wsw_api::overlay::{Table, TableChange, TaskRow};
 use wsw_api::session::tables::TableRows;
@@ -242,11 +242,32 @@ fn task_that_stays_on_a_dead_node_gets_no_connections() {
     let mut desk = desk();
     say(&mut desk, 12, TaskState::Running);
     assert!(row(&difference(&mut desk, 1), 12).serving);
-    let (id, store) = (node_id(2), &desk.world.store);
-    let mut status = store.node(&id).unwrap().status.clone();
-    status.state = wsw_api::object::NodeState::Down;
-    desk.commit(vec![Change::NodeStatus { id, status }]);
+    set_state(&mut desk, 2, NodeState::Down);
     assert_eq!(serving(&mut desk, 1), [(address(1, 12), false)]);
+}
+
+fn set_state(desk: &mut Desk, node: u64, state: NodeState) {
+    let id = node_id(node);
+    let mut status = desk.world.store.node(&id).unwrap().status.clone();
+    status.state = state;
+    desk.commit(vec![Change::NodeStatus { id, status }]);
+}
+
+#[test]
+fn unwanted_task_has_no_address_while_its_node_is_down() {
+    let mut desk = desk();
+    say(&mut desk, 12, TaskState::Running);
+    set_state(&mut desk, 2, NodeState::Down);
+    difference(&mut desk, 1);
+    desk.commit(vec![Change::SetDesired {
+        desired: DesiredState::Shutdown,
+        tasks: vec![task_id(12)],
+    }]);
+    let change = difference(&mut desk, 1);
+    assert_eq!(change.removed_tasks, [(network_id(1), task_id(12))]);
+    // It may need the network to stop.
+    set_state(&mut desk, 2, NodeState::Ready);
+    assert!(!row(&difference(&mut desk, 1), 12).serving);
 }
 
 #[test]
