@@ -353,7 +353,9 @@ pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, Str
         .and_then(|it| it.message.split_once("; "))
         .unwrap_or_default()
         .1;
-    let service = service.filter(|_| head.state.is_in_progress());
+    // A release that is paused has not seen all of its services come up.
+    let is_open = head.state.is_in_progress() || (is_last && head.state == State::Paused);
+    let service = service.filter(|_| is_open);
     match service.map(|service| standing(view, service, at)) {
         Some(Standing::Waits { why, .. }) if done == "restored" => ("restoring", why),
         Some(Standing::Waits { why, .. }) => ("starting", why),

@@ -244,6 +244,20 @@ fn kept_task_holds_its_volume_until_its_node_is_drained_or_its_service_removed()
 }
 
 #[test]
+fn service_that_has_not_come_back_is_not_shown_as_restored() {
+    let mut world = deployed(vec![service("db", &["rows"])]);
+    world.node_status(1, NodeState::Down);
+    begin(&mut world, vec![service("db", &["rows", "logs"])]).unwrap();
+    for _ in 0..10 {
+        world.lead();
+        world.now = world.now.after(DEFAULT_TIMEOUT);
+    }
+    let release = world.store.last_release("app").unwrap();
+    let (state, _) = super::progress(&world.store, &release.head, &release.parts["app_db"]);
+    assert_eq!((release.head.state, state), (State::Paused, "restoring"));
+}
+
+#[test]
 fn handover_against_a_dependency_removes_the_giver_first() {
     let mut world = deployed(vec![service("app", &["rows"])]);
     let next = vec![after(service("app", &[]), "db"), service("db", &["rows"])];
