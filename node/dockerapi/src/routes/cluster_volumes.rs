@@ -106,7 +106,8 @@ pub async fn snapshots(call: Call) -> Answer {
 /// restore.
 pub async fn restore(call: Call) -> Answer {
     let store = view(&call).await?;
-    let no_node = || ApiError::invalid("node: the volume has no home that is up; name a new one");
+    let no_node =
+        || ApiError::invalid("node: the volume has no home that is up; name a new one with --node");
     let name = given(&call, "as").unwrap_or(&call.name);
     let write = Write::RestoreVolume {
         name: name.to_owned(),
