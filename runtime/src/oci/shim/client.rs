@@ -392,8 +392,6 @@ impl Shim {
             Vec::new(),
         );
         request.set_payload(payload);
-        // Sending needs the limit as well: a shim that reads nothing lets the socket's buffer fill
-        // up.
         let time_limit = async {
             match limit {
                 Some(limit) => tokio::time::sleep(limit).await,
