@@ -3,7 +3,6 @@
 use crate::harness::{Follow, Prerequisite, kill, multiply_limits, processes_below, require, run};
 use rustix::process::Signal;
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -45,6 +44,29 @@ fn read(json: &Path) -> Value {
     serde_json::from_slice(&text).expect("it is JSON")
 }
 
+/// Starts a run, and returns once shims run its tasks: six of one service, and one of another.
+fn loaded_swarm(directory: &Path, json: &Path) -> Follow {
+    let mut command = Command::new(binary());
+    command
+        .args(["swarm", "--managers", "1", "--nodes", "3", "--tasks", "6"])
+        .args(["--executor", "wasm", "--idle-seconds", "0"])
+        .arg("--folder")
+        .arg(directory)
+        .arg("--json")
+        .arg(json);
+    let bench = Follow::start(&mut command);
+    bench.line("the loaded swarm", |line| {
+        line.contains("reads at full load")
+    });
+    bench
+}
+
+/// The places where a run may keep the data of its nodes.
+fn node_directories(pid: i32) -> [PathBuf; 2] {
+    let bases = [PathBuf::from("/dev/shm"), std::env::temp_dir()];
+    bases.map(|base| base.join(format!("wsw-bench-{pid}-nodes")))
+}
+
 #[test]
 fn an_interrupted_run_leaves_nothing() {
     require!(Prerequisite::Path(
@@ -53,19 +75,7 @@ fn an_interrupted_run_leaves_nothing() {
     ));
     let parent = open_directory();
     let (directory, json) = (parent.path().join("run"), parent.path().join("json"));
-    let mut command = Command::new(binary());
-    command
-        .args(["swarm", "--managers", "1", "--nodes", "3", "--tasks", "6"])
-        .args(["--executor", "wasm", "--idle-seconds", "0"])
-        .arg("--folder")
-        .arg(&directory)
-        .arg("--json")
-        .arg(&json);
-    let bench = Follow::start(&mut command);
-    // By then, shims run the tasks.
-    bench.line("the loaded swarm", |line| {
-        line.contains("reads at full load")
-    });
+    let bench = loaded_swarm(&directory, &json);
     let pid = bench.pid();
     kill(pid, Signal::INT);
     assert_eq!(bench.end(), 1);
@@ -74,10 +84,7 @@ fn an_interrupted_run_leaves_nothing() {
     assert_eq!(found["error"], "ended by SIGINT");
     assert_eq!(found["figures"][0]["name"], "join.time");
 
-    let nodes = format!("wsw-bench-{pid}-nodes");
-    let bases = [PathBuf::from("/dev/shm"), std::env::temp_dir()];
-    let nodes = bases.map(|base| base.join(&nodes));
-    for directory in nodes.iter().chain([&directory]) {
+    for directory in node_directories(pid).iter().chain([&directory]) {
         assert!(!directory.exists(), "{} is removed", directory.display());
         let left = processes_below(directory);
         assert!(left.is_empty(), "processes {left:?} still run");
@@ -86,6 +93,33 @@ fn an_interrupted_run_leaves_nothing() {
 
 mod long {
     use super::*;
+    use crate::harness::shims_below;
+
+    fn figure<'a>(run: &'a Value, name: &str) -> &'a Value {
+        let figures = run["figures"].as_array().expect("it is a list");
+        let found = figures.iter().find(|figure| figure["name"] == name);
+        found.unwrap_or_else(|| panic!("{name} is missing: {run}"))
+    }
+
+    #[test]
+    fn tasks_of_killed_shims_count_as_failed() {
+        require!(Prerequisite::Path(
+            binary(),
+            "run `cargo build -p wsw-bench`"
+        ));
+        multiply_limits(SLOWER);
+        let parent = open_directory();
+        let json = parent.path().join("json");
+        let bench = loaded_swarm(&parent.path().join("run"), &json);
+        let nodes = node_directories(bench.pid());
+        for shim in nodes.iter().flat_map(|directory| shims_below(directory)) {
+            kill(shim, Signal::KILL);
+        }
+        assert_eq!(bench.end(), 0);
+        let found = read(&json);
+        let failed = figure(&found, "run.failed_tasks");
+        assert!(failed["value"].as_f64() >= Some(7.0), "{failed}");
+    }
 
     #[test]
     fn measures_a_small_swarm() {
@@ -111,16 +145,11 @@ mod long {
 
         let found = read(&json);
         assert_eq!(found["error"], Value::Null);
-        let figures = found["figures"].as_array().expect("it is a list");
-        let names: BTreeSet<&str> = figures
-            .iter()
-            .filter_map(|figure| figure["name"].as_str())
-            .collect();
         for name in FIGURES {
-            assert!(names.contains(name), "{name} is missing: {table}");
+            figure(&found, name);
         }
-        let is_assigned = |figure: &&Value| figure["name"] == "scale.assigned";
-        let assigned = figures.iter().find(is_assigned).expect("it is there");
+        assert_eq!(figure(&found, "run.failed_tasks")["value"], 0.0);
+        let assigned = figure(&found, "scale.assigned");
         // The first task ran before the others were created.
         assert!(assigned["count"].as_f64() >= Some(19.0), "{assigned}");
 

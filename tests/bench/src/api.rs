@@ -61,6 +61,11 @@ impl Task {
         self.status.state == "running"
     }
 
+    /// True if it ended without being asked to.
+    pub fn has_failed(&self) -> bool {
+        ["failed", "rejected", "complete"].contains(&self.status.state.as_str())
+    }
+
     /// State and reason, for an error text.
     pub fn problem(&self) -> String {
         format!("{} {}", self.status.state, self.status.err)

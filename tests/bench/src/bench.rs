@@ -10,11 +10,11 @@ use crate::events::LostNodes;
 use crate::figures::Figures;
 use crate::managers::Managers;
 use crate::node_process::NodeProcess;
-use crate::progress::Progress;
+use crate::progress::{Progress, say};
 use anyhow::{Context, Result};
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 use wsw_api::{TaskId, Time};
 
@@ -27,6 +27,8 @@ pub struct Bench {
     pub lost_nodes: LostNodes,
     /// Tasks that were lost with a node, or replaced otherwise.
     pub lost_tasks: u64,
+    /// Tasks that had failed in any list of [`Self::tasks`].
+    pub failed_tasks: BTreeSet<TaskId>,
     /// Image of all tasks.
     pub image: String,
     /// The last process has a single node, which is killed in the course of the run.
@@ -113,14 +115,17 @@ impl Bench {
     /// Scales a service down. Waits until the nodes have reported the exits of its other tasks, which
     /// would be part of the next measurement otherwise. `lost` tasks may stay in its history.
     pub async fn shrink(&mut self, name: &str, replicas: u64, lost: u64) -> Result<()> {
+        // Removed slots take their history with them.
+        self.tasks(name).await?;
         self.scale(name, replicas).await?;
         let mut progress = Progress::new(format!("tasks of {name} left"));
         loop {
-            let left: Vec<IgnoredAny> = self.api.get(&filtered("/tasks", "service", name)).await?;
-            if left.len() as u64 <= replicas + lost {
+            let tasks = self.tasks(name).await?;
+            let left = tasks.iter().filter(|task| !task.has_failed()).count() as u64;
+            if left <= replicas + lost {
                 return Ok(());
             }
-            progress.note(left.len() as u64, replicas)?;
+            progress.note(left, replicas)?;
             progress.pause().await;
         }
     }
@@ -131,9 +136,18 @@ impl Bench {
         self.api.delete(&format!("/services/{name}")).await
     }
 
-    /// Returns the tasks of a service, including terminated ones.
+    /// Returns the tasks of a service, including terminated ones, and counts those that have failed.
     pub async fn tasks(&mut self, name: &str) -> Result<Vec<Task>> {
-        self.api.get(&filtered("/tasks", "service", name)).await
+        let tasks: Vec<Task> = self.api.get(&filtered("/tasks", "service", name)).await?;
+        let failed = tasks.iter().filter(|task| task.has_failed());
+        let new: Vec<_> = failed
+            .filter(|task| self.failed_tasks.insert(task.id))
+            .collect();
+        if let Some(first) = new.first() {
+            let (count, problem) = (new.len(), first.problem());
+            say(&format!("  failed tasks of {name}: {count} ({problem})"));
+        }
+        Ok(tasks)
     }
 
     /// Returns the tasks that nodes received since the last call, with the times.

@@ -22,7 +22,7 @@ pub struct Comparison {
 }
 
 /// Names of the figures, which of their values counts, and its largest permitted size.
-fn limits(executor: Executor) -> [(&'static str, &'static str, f64); 17] {
+fn limits(executor: Executor) -> [(&'static str, &'static str, f64); 18] {
     let scale = match executor {
         Executor::Wasm => 15.0,
         Executor::Noop => 12.0,
@@ -35,6 +35,7 @@ fn limits(executor: Executor) -> [(&'static str, &'static str, f64); 17] {
         ("network.traffic", SINGLE, 40.0),
         ("run.elections", SINGLE, 0.0),
         ("run.lost_nodes", SINGLE, 0.0),
+        ("run.failed_tasks", SINGLE, 0.0),
         ("one.running", "p50", 100.0),
         ("one.running", "p99", 400.0),
         ("reads.loaded.services", "p99", 50.0),

@@ -14,11 +14,12 @@ use crate::figures::Figures;
 use crate::images;
 use crate::limits::{self, Comparison};
 use crate::managers::{Manager, Managers, Setup};
-use crate::phases::{failures, join, reads, scale, services, update};
+use crate::phases::{LOAD, SMALL, failures, join, reads, scale, services, update};
 use crate::progress::step;
 use crate::signals::Signals;
 use anyhow::{Context, Result, anyhow};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::Path;
 use wsw_node::host::Host;
@@ -102,6 +103,7 @@ async fn measure(options: Options, managers: &Path, nodes: &Path, figures: Figur
         api: Client::new(&first.socket()),
         lost_nodes: LostNodes::follow(started.all.iter().map(Manager::socket)).await?,
         lost_tasks: 0,
+        failed_tasks: BTreeSet::new(),
         figures,
         image,
         nodes: Vec::new(),
@@ -130,6 +132,15 @@ async fn measure(options: Options, managers: &Path, nodes: &Path, figures: Figur
     if is_whole {
         Box::pin(update::run(bench)).await?;
     }
+    add_faults(bench, killed).await
+}
+
+/// Counts what went wrong in the whole run, apart from the node and the leader that it killed.
+async fn add_faults(bench: &mut Bench, killed: String) -> Result<()> {
+    for name in [SMALL, LOAD] {
+        bench.tasks(name).await?;
+    }
+    let failed = bench.failed_tasks.len();
     // A killed leader does not say that it has lost the leadership, so its successor does not count.
     let elections = lost_leaderships(bench);
     let lost = bench.lost_nodes.count_without(&killed_names(killed));
@@ -146,6 +157,7 @@ async fn measure(options: Options, managers: &Path, nodes: &Path, figures: Figur
         "",
         lost as f64,
     );
+    figures.add("run.failed_tasks", "tasks that failed", "", failed as f64);
     Ok(())
 }
 

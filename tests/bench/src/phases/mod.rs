@@ -10,6 +10,6 @@ pub mod services;
 pub mod update;
 
 /// Service whose tasks load the swarm, from [`scale`] until the end of the run.
-const LOAD: &str = "load";
+pub const LOAD: &str = "load";
 /// Service with one task, which exists as long as [`LOAD`].
-const SMALL: &str = "small";
+pub const SMALL: &str = "small";
