@@ -118,9 +118,10 @@ fn groups(nodes: u32, per_process: u32) -> Vec<(u32, u32)> {
 /// Waits until the managers see so many ready workers.
 pub async fn wait_ready(bench: &mut Bench, progress: &mut Progress, wanted: u64) -> Result<()> {
     loop {
-        let nodes: Vec<Node> = bench.api.get("/nodes").await?;
-        let workers = nodes.iter().filter(|node| node.manager.is_none());
-        let ready = workers.filter(|node| node.status.state == "ready").count() as u64;
+        let mut nodes: Vec<Node> = bench.api.get("/nodes").await?;
+        // A killed leader is unknown for longer than the workers need.
+        nodes.retain(|node| node.manager.is_none());
+        let ready = nodes.iter().filter(|it| it.status.state == "ready").count() as u64;
         if ready == wanted {
             return Ok(());
         }
