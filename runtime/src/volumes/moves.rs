@@ -30,7 +30,7 @@ use wsw_archive::mirror::{Pass, Receiver, Sender, read_message, write_message};
 /// Wait of the target for its own claim of a move that is offered to it.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(30);
 /// Wait for the last unmount, after the leader has seen all tasks terminate.
-const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause between passes while other volumes of the move are not copied yet.
 const PASS_INTERVAL: Duration = Duration::from_secs(30);
 /// Interval of reports about the progress, and of checks that the move is still wanted.

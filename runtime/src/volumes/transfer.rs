@@ -7,7 +7,7 @@
 //! An import that waits for its client holds nothing up.
 
 use super::disk::{self, Incomplete, Meta};
-use super::moves::{BUFFER, PROGRESS_INTERVAL};
+use super::moves::{BUFFER, PROGRESS_INTERVAL, UNMOUNT_TIMEOUT};
 use super::{Kind, NewVolume, State, Volumes};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -65,6 +65,11 @@ impl Volumes {
             }
         }
         let mut state = self.lock();
+        if transfer.direction != Direction::Export {
+            // A task's exit is reported before its volumes are unmounted, so `service stop` may have returned.
+            let is_unmounting = |state: &mut State| state.users.is_unmounting(name);
+            (self.signals.changed).wait_while_for(&mut state, is_unmounting, UNMOUNT_TIMEOUT);
+        }
         self.check_not_lost(&mut state, name)
             .map_err(io::Error::other)?;
         match (&transfer.direction, state.volumes.get(name)) {
@@ -214,5 +219,49 @@ impl Volumes {
             }
         })?;
         Reply::Progress(total).send(replies.into_inner())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wsw_api::TaskId;
+
+    #[test]
+    fn import_waits_for_the_unmount_of_an_exited_task() {
+        let directory = tempfile::tempdir().unwrap();
+        let volumes = Volumes::open(directory.path().join("volumes"), 0o711).unwrap();
+        let task = TaskId::from_bytes([1; 16]);
+        let import = Transfer {
+            volume: "data".into(),
+            direction: Direction::Import {
+                replaces: true,
+                labels: BTreeMap::new(),
+            },
+            path: None,
+        };
+        // The second round is the restart of a standalone container.
+        for _ in 0..2 {
+            let new = NewVolume {
+                name: "data".into(),
+                ..NewVolume::default()
+            };
+            volumes.take(task, ("/data", false), new).unwrap();
+            volumes.begin(task);
+            assert!(!volumes.lock().users.is_unmounting("data"));
+            let refusal = volumes.check_transfer(&import).unwrap_err();
+            assert!(refusal.to_string().contains("is in use"), "{refusal}");
+
+            volumes.end(task);
+            std::thread::scope(|scope| {
+                let check = scope.spawn(|| volumes.check_transfer(&import));
+                // Until the check waits, a notification wakes no thread.
+                while !check.is_finished() && volumes.signals.changed.notify_all() == 0 {
+                    std::thread::yield_now();
+                }
+                volumes.release(task).unwrap();
+                check.join().unwrap().unwrap();
+            });
+        }
     }
 }

@@ -21,6 +21,8 @@ struct TaskVolumes {
     mounted: bool,
     /// True between the reports of its mounts and of their end.
     reported: bool,
+    /// True from the container's exit until its next mount.
+    has_exited: bool,
     /// Set if the container was removed while it was mounted. `true` also removes the volumes
     /// created for it alone.
     removed: Option<bool>,
@@ -48,6 +50,13 @@ impl Users {
         let mut tasks = self.of(volume);
         tasks.retain(|task| self.by_task.get(task).is_some_and(|entry| entry.mounted));
         tasks
+    }
+
+    /// True if the volume is mounted, but only in containers that have exited.
+    pub(super) fn is_unmounting(&self, volume: &str) -> bool {
+        let tasks = self.mounted_by(volume);
+        let has_exited = |task| self.by_task.get(task).is_some_and(|entry| entry.has_exited);
+        !tasks.is_empty() && tasks.iter().all(has_exited)
     }
 
     pub(super) fn has_any(&self, task: TaskId) -> bool {
@@ -93,6 +102,7 @@ impl Users {
             return Vec::new();
         };
         entry.reported = false;
+        entry.has_exited = true;
         // A volume mounted by a previous daemon process counts as one mount.
         entry
             .volumes
@@ -117,6 +127,7 @@ impl Users {
             .insert(task);
         let entry = self.by_task.entry(task).or_default();
         entry.mounted |= mounted;
+        entry.has_exited &= !mounted;
         entry.volumes.entry(volume.to_owned()).or_default()
     }
 
