@@ -52,7 +52,8 @@ fn fails_over_without_two_answers(workload: Workload, rounds: usize) {
             |all| !all.is_empty(),
         );
         until_value("its exit", || old.line("ps -q").ok(), String::is_empty);
-        assert!(counter.client(home, HASTY).next().value > first.value);
+        // The volume may be protected again, and on a slow disk a commit then takes seconds.
+        assert!(counter.client(home, PATIENT).next().value > first.value);
         let late = near.last();
         assert!(
             late.at == last.at || late.value > first.value,
