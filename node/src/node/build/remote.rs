@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use tokio::sync::{Mutex, mpsc};
 use tokio_util::io::{StreamReader, SyncIoBridge};
+use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::object::NodeState;
 use wsw_api::payload::PayloadData;
@@ -169,6 +170,13 @@ pub(crate) async fn spread(node: &Node, reference: &str, platforms: &[Platform])
     warning
 }
 
+/// True if a machine's kernel names the platform's architecture. An arm64 machine may run 32-bit code,
+/// but a step that reads `uname -m` there installs programs with 64 bits.
+fn is_native(machine: &Platform, platform: &Platform) -> bool {
+    let family = |it: &Platform| Architecture::parse(&it.architecture).architecture;
+    family(machine) == family(platform)
+}
+
 /// Builds on a node of the platform; none if the swarm has none.
 pub(super) async fn build(
     node: &Node,
@@ -177,14 +185,15 @@ pub(super) async fn build(
     client: &dyn Client,
     progress: &ProgressSender,
 ) -> Option<Result<BuiltImage, Error>> {
-    let mut all = candidates(node, std::slice::from_ref(&platform)).into_iter();
+    let mut all = candidates(node, std::slice::from_ref(&platform));
+    all.sort_by_key(|it| !is_native(&it.description.platform, &platform));
     // An earlier version would ignore the limits of a user's build.
     let level = build
         .options
         .rules
         .as_ref()
         .map_or(0, |_| Feature::Access.level());
-    let other = all.find(|it| {
+    let other = all.iter().find(|it| {
         !worker_only::is_announced(&it.description) && announced(&it.description) >= level
     })?;
     let host = &other.description.hostname;
@@ -384,6 +393,29 @@ impl Client for Manager {
         match self.ask(Reply::Login(registry.to_owned())).await? {
             Call::Login(login) => login,
             _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arm64_machine_is_not_native_for_32_bits() {
+        let linux = |architecture: &str| Platform {
+            os: "linux".into(),
+            architecture: architecture.into(),
+        };
+        for (machine, platform, expected) in [
+            ("armv7l", "arm/v7", true),
+            ("armv7l", "arm/v6", true),
+            ("aarch64", "arm/v7", false),
+            ("aarch64", "arm64", true),
+            ("x86_64", "amd64/v2", true),
+        ] {
+            let found = is_native(&linux(machine), &linux(platform));
+            assert_eq!(found, expected, "{machine} {platform}");
         }
     }
 }
