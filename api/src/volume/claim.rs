@@ -74,13 +74,18 @@ pub struct VolumeClaim {
     pub moving: Option<Move>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_move: Option<Failure>,
-    /// Its previous home, until that has set its copy aside.
+    /// Its previous home, until that has set its copy aside and the volume has arrived. That node then
+    /// hears of the arrival, and asks at once whether it may delete its copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_from: Option<NodeId>,
     #[serde(default, skip_serializing_if = "Backups::is_empty")]
     pub backups: Box<Backups>,
     #[serde(default, skip_serializing_if = "Replication::is_empty")]
     pub replication: Box<Replication>,
+    /// True until a new home reports. Before it has heard of this claim, it deletes the copy that it has
+    /// received if it leaves the swarm, or if the swarm is restored.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_arriving: bool,
 }
 
 impl VolumeClaim {
@@ -97,6 +102,7 @@ impl VolumeClaim {
             moved_from: None,
             backups: Box::default(),
             replication: Box::default(),
+            is_arriving: false,
         }
     }
 
@@ -159,6 +165,7 @@ impl VolumeClaim {
         let mut claim = self.clone();
         match found {
             CopyState::Removed => return None,
+            CopyState::SetAside if self.is_arriving => {}
             CopyState::SetAside => claim.moved_from = None,
             CopyState::Dismissed(id) => {
                 (claim.replication.dismissed).take_if(|(own, _)| own == id);
@@ -167,9 +174,10 @@ impl VolumeClaim {
             CopyState::PerNode => (claim.state, claim.bytes) = (ClaimState::PerNode, None),
             CopyState::Present { bytes } => {
                 (claim.state, claim.bytes) = (ClaimState::Confirmed, bytes.or(self.bytes));
+                claim.is_arriving = false;
             }
             CopyState::Missing if self.state == ClaimState::Confirmed => {
-                claim.state = ClaimState::Lost
+                (claim.state, claim.is_arriving) = (ClaimState::Lost, false);
             }
             CopyState::Missing => {}
             CopyState::Moving(id, progress) => {

@@ -115,7 +115,7 @@ impl StrayCopy {
         }
     }
 
-    /// True if it is set aside, and a later copy is confirmed. While the home of that one is up, this one
+    /// True if it is set aside, and a home has reported a later copy. While that node is up, this one
     /// is deleted after a day, or when its space is needed. One from before a promotion never is: it may
     /// have the lost writes.
     pub fn is_superseded_by(&self, claim: &VolumeClaim) -> bool {
@@ -123,6 +123,7 @@ impl StrayCopy {
         self.aside.is_some()
             && !promoted.is_some_and(|last| (1..=last.epoch).contains(&self.stamp.epoch))
             && claim.state == ClaimState::Confirmed
+            && !claim.is_arriving
             && claim.copy.follows(self.stamp)
     }
 }

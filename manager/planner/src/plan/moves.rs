@@ -15,8 +15,9 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::entry::Change;
-use wsw_api::feature::Feature;
+use wsw_api::feature::{Feature, announced};
 use wsw_api::id::{JobId, NodeId};
+use wsw_api::object::Node;
 use wsw_api::spec::Availability;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::{
@@ -269,7 +270,7 @@ fn step(
                 if moving.standby.is_none() && moving.restore.is_none() {
                     super::standbys::dismiss(view, claim);
                 }
-                arrive(claim, moving.to, moving.standby);
+                arrive(view, claim, moving.to, moving.standby);
             }
         })
     };
@@ -277,11 +278,14 @@ fn step(
 }
 
 /// Makes the copy that a node has received, or has kept as this standby, the current one.
-pub(super) fn arrive(claim: &mut VolumeClaim, to: NodeId, standby: Option<JobId>) {
+pub(super) fn arrive(view: &Store, claim: &mut VolumeClaim, to: NodeId, standby: Option<JobId>) {
     let old = std::mem::replace(&mut claim.node, to);
     claim.moved_from = Some(old).filter(|old| *old != to);
     (claim.copy, claim.state) = (claim.copy.next(), ClaimState::Confirmed);
     claim.moving = None;
+    // An earlier version would never report the arrival.
+    let reports = |home: &Arc<Node>| announced(&home.description) >= Feature::StrayCopies.level();
+    claim.is_arriving = view.knows(Feature::StrayCopies) && view.node(&to).is_some_and(reports);
     claim.backups.abort("the volume has moved");
     claim.replication.restart(standby);
 }

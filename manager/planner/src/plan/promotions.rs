@@ -154,7 +154,7 @@ fn advance(view: &Store, first: &VolumeClaim, standby: &Standby, now: Time) -> V
             snapshot: (!is_whole).then_some(snapshot),
         };
         Some(put(claim, |claim| {
-            arrive(claim, standby.node, Some(standby.id));
+            arrive(view, claim, standby.node, Some(standby.id));
             claim.replication.promotion = Some(promotion);
         }))
     };

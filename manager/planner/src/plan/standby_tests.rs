@@ -99,6 +99,7 @@ fn all_volumes_of_a_task_fail_over_together() {
     ask(&mut world, 2, &["log"], Request::Expire(Time(7)));
     assert_eq!(wanted(&world, id), "1 n2 running running");
 
+    report(&mut world, "log", PRESENT);
     let claim = world.store.volume_claim("log").unwrap().clone();
     let own = &claim.replication;
     assert_eq!(

@@ -1,6 +1,7 @@
 //! Tests of a swarm whose state differs from the disks of its nodes.
 
 use super::claim_tests::{PRESENT, claims, database, report, wanted, with_volume};
+use super::move_tests::complete;
 use crate::fixture::{World, node_id};
 use crate::strays;
 use wsw_api::control::Write;
@@ -135,6 +136,29 @@ fn old_copy_stays_while_it_may_be_the_only_one() {
     world.node_status(2, NodeState::Ready);
     report(&mut world, "data", CopyState::Missing);
     assert!(!may_go(&world));
+}
+
+#[test]
+fn old_copy_stays_until_the_new_home_has_reported() {
+    let (mut world, _) = database();
+    let old = stray(current(&world), true);
+    let (name, node, force) = ("data".to_owned(), node_id(2), false);
+    world
+        .write(Write::MoveVolume { name, node, force })
+        .unwrap();
+    complete(&mut world, &["data"]);
+    let set_aside = |world: &mut World| {
+        let claim = world.store.volume_claim("data").unwrap();
+        let rows = claim.report(CopyState::SetAside).into_iter().collect();
+        let node = node_id(1);
+        world.apply(vec![Change::VolumeReports { node, rows }]);
+        let is_told = world.store.volume_claims_on(&node).next().is_some();
+        (strays::is_superseded(&world.store, &old), is_told)
+    };
+    assert_eq!(claims(&world), "data n2 Confirmed");
+    assert_eq!(set_aside(&mut world), (false, true));
+    report(&mut world, "data", PRESENT);
+    assert_eq!(set_aside(&mut world), (true, false));
 }
 
 #[test]

@@ -142,11 +142,16 @@ fn strays() -> Vec<Form> {
         superseded: Some(vec![stamp]),
         ..Assignments::default()
     };
+    let arriving = VolumeClaim {
+        is_arriving: true,
+        ..claim(ClaimState::Confirmed)
+    };
     let (frame, rows) = (WorkerFrame::Strays(rows.clone().into()), rows.into());
     let stored = How::Stored(Encoding::Numbered);
     vec![
         form(stored, "changes.strays", &Change::SetStrays { node, rows }),
         form(stored, "snapshot.strays", &snapshot),
+        form(stored, "claims.arriving", &arriving),
         form(How::Named, "worker.strays", &frame),
         form(How::Named, "assignments.strays", &assignments),
     ]
