@@ -5,6 +5,8 @@
 //!   data is found,                    ├─> confirmed <────┴───────────┘
 //!   `volume claim` ────> unconfirmed ─┘   (the home has reported its copy)
 //! ```
+//! A move leaves a claim confirmed. Its new home has reported once `is_arriving` is false.
+//!
 //! Owns: the shapes, and the effect of a node's report.
 //! Invariant: no task starts on a reserved volume, so it has no data and can get another home.
 
@@ -82,8 +84,8 @@ pub struct VolumeClaim {
     pub backups: Box<Backups>,
     #[serde(default, skip_serializing_if = "Replication::is_empty")]
     pub replication: Box<Replication>,
-    /// True until a new home reports. Before it has heard of this claim, it deletes the copy that it has
-    /// received if it leaves the swarm, or if the swarm is restored.
+    /// True until a new home reports. Until then it may not know that it is the home, and would delete the
+    /// received copy if it left the swarm or the swarm were restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_arriving: bool,
 }
