@@ -198,4 +198,61 @@ mod long {
         back_up(manager);
         assert!(!own_copies(home).contains(&old[0]));
     }
+
+    fn old_copy_stays_while_the_new_home_is_down(workload: Workload) {
+        let disk = SmallDisk::mount();
+        let small = Setup {
+            data_root: Some(disk.path().join("root")),
+            ..Setup::default()
+        };
+        let cluster = workload.database_on(Cluster::with_workers([small, Setup::default()]), &[]);
+        let (manager, [home, target]) = (&cluster.manager, &cluster.workers[..]) else {
+            unreachable!()
+        };
+        let wait_old_copies = |expected: &[&str]| {
+            let list = || {
+                let format = "{{.Name}}:{{.Status}}";
+                let list = manager.wsw(&["volume", "ls", "--cluster", "--format", format]);
+                let name = |line: &str| Some(line.split_once(":set aside")?.0.to_owned());
+                list.ok().lines().filter_map(name).collect::<Vec<_>>()
+            };
+            until_value("the old copies", list, |names| names == expected);
+        };
+        manager.wsw(&["volume", "move", "data", &target.id()]).ok();
+        target.wait_starts("data", 2);
+        wait_old_copies(&["data"]);
+        let id = target.id();
+        target.hold(true);
+        cluster.wait_state(&id, "down");
+
+        // The oldest copy is deleted first, so the deletion of a later one shows that it was spared.
+        workload.create(manager, "other", "source=later", &[]);
+        home.wait_starts("later", 1);
+        manager.line("service scale -d db=0 other=0").ok();
+        cluster.wait_idle(0);
+        cluster.set_availability(manager, "active");
+        manager
+            .wsw(&["volume", "move", "later", &manager.id()])
+            .ok();
+        wait_old_copies(&["data", "later"]);
+        let space = rustix::fs::statvfs(disk.path()).unwrap();
+        let into_the_reserve = space.f_bavail * space.f_frsize - (4 << 20);
+        fs::write(disk.path().join("full"), vec![1; into_the_reserve as usize]).unwrap();
+        wait_old_copies(&["data"]);
+
+        target.hold(false);
+        wait_old_copies(&[]);
+    }
+
+    #[test]
+    fn old_copy_of_a_container_stays_while_the_new_home_is_down() {
+        require!(Root);
+        old_copy_stays_while_the_new_home_is_down(Workload::Container);
+    }
+
+    #[test]
+    fn old_copy_of_a_wasm_task_stays_while_the_new_home_is_down() {
+        require!(Root);
+        old_copy_stays_while_the_new_home_is_down(Workload::Wasm);
+    }
 }
