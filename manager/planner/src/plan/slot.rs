@@ -147,7 +147,7 @@ pub(super) fn step<'a>(
 }
 
 /// Returns the old task of a `start-first` update that continues to serve: the slot's new task does
-/// not run yet.
+/// not run yet, or has to leave its node already.
 fn overlapping(
     work: &mut Work<'_>,
     current: &Task,
@@ -155,8 +155,11 @@ fn overlapping(
     home: Option<NodeId>,
     rollout: &mut Rollout,
 ) -> Option<TaskId> {
-    let is_ready = current.status.state == TaskState::Running;
-    if is_ready || !rollout.starts_first() || work.is_stale(current) {
+    if !rollout.starts_first() || work.is_stale(current) {
+        return None;
+    }
+    let has_to_leave = (work.verdict_of(current)).is_some_and(|it| it != Verdict::Fine);
+    if current.status.state == TaskState::Running && !has_to_leave {
         return None;
     }
     let serves = |task: &&&Arc<Task>| task.status.state == TaskState::Running;
