@@ -90,6 +90,8 @@ mod stage_tests;
 #[cfg(test)]
 mod standby_tests;
 #[cfg(test)]
+mod start_first_tests;
+#[cfg(test)]
 mod stray_tests;
 #[cfg(test)]
 mod tests;

@@ -2,9 +2,9 @@
 //!
 //! Owns: replacing tasks (restart, update, node problems) and starting successors.
 //! Invariants: S1 after a step at most one task of a slot is wanted, except for the old task of a
-//! `start-first` update or of a move (`rebalance.rs`), which runs until its successor does; S2 any
-//! other successor starts when its predecessor has terminated, is unreachable or overdue; S3 a task that
-//! runs is replaced for its template only as far as the update's budget allows.
+//! `start-first` update or of a move (`rebalance.rs`), which runs until its successor does, on a node
+//! that it can stay on; S2 any other successor starts when its predecessor has terminated, is unreachable
+//! or overdue; S3 a task that runs is replaced for its template only as far as the update's budget allows.
 //! ```text
 //!   wanted ──ends──────────> shutdown + successor (ready, after the delay) ──> running
 //!   wanted ──old template──> shutdown + successor (ready, when it is over)  ──> running
