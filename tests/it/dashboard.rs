@@ -155,6 +155,7 @@ fn usage_of_all_nodes_is_added_up(kind: Kind) {
     .ok();
     let visitor = Visitor::at(&site).with(&["-k"]);
     visitor.wait("https://shop.localhost/", 200);
+    visitor.wait("https://down.localhost/", 503);
     let id = site.json("/services/shop")["ID"]
         .as_str()
         .expect("an id")
