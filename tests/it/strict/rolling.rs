@@ -1,10 +1,13 @@
-//! Rolling updates on one node: parallelism, delay, order, rollback, and an update that a newer one
+//! Rolling updates: parallelism, delay, order, rollback, and an update that a newer one
 //! replaces.
 //!
 //! The variable `V` identifies the version of a service. Parallelism is checked on the recorded
 //! times of all tasks, so that no moment between two requests is missed.
 
-use crate::harness::{Comparison, Node, free_tcp_port, guest_path, newest_docker, until};
+use crate::harness::{
+    Cluster, Comparison, Node, Root, Workload, free_tcp_port, guest_path, newest_docker, require,
+    until, until_value,
+};
 use serde_json::Value;
 use std::time::Duration;
 use time::OffsetDateTime;
@@ -148,6 +151,42 @@ fn start_first_keeps_all_replicas() {
             Err(status.to_string())
         }
     });
+}
+
+fn stays_on_a_paused_node(workload: Workload) {
+    let cluster = Cluster::of(1);
+    let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+    cluster.set_heartbeat("10s");
+    workload.load(cluster.nodes());
+    let flags =
+        "--replicas 2 --replicas-max-per-node 1 --update-order start-first --update-monitor 1s";
+    let flags = Vec::from_iter(flags.split(' '));
+    workload.create(manager, "web", "type=volume", &flags);
+    manager.wait_running("web", 2);
+    let (id, tasks) = (worker.id(), || manager.tasks("web"));
+    let old = tasks().into_iter().find(|it| it["NodeID"] == id).unwrap();
+    let before = cluster.placed("web").remove(&id);
+
+    cluster.set_availability(worker, "pause");
+    update(manager, "web", &["--env-add", "V=2"]);
+    let waits = |task: &Value| task["Slot"] == old["Slot"] && task["Status"]["State"] == "pending";
+    until_value("its successor", tasks, |all| all.iter().any(waits));
+    assert_eq!(cluster.placed("web").remove(&id), before);
+
+    cluster.set_availability(worker, "active");
+    wait_update(manager, "web", "completed");
+    assert_eq!(running_of(&tasks(), "2").len(), 2);
+}
+
+#[test]
+fn start_first_keeps_a_container_on_a_paused_node() {
+    require!(Root);
+    stays_on_a_paused_node(Workload::Container);
+}
+
+#[test]
+fn start_first_keeps_a_wasm_task_on_a_paused_node() {
+    stays_on_a_paused_node(Workload::Wasm);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Overlap: with `start-first`, the new task of a slot starts while the old one runs.
 //!
 //! Owns: the decision whether a node has room for both. Host-mode ports, the maximum number of
-//! replicas per node and a full network can rule that out for ever; then the old task stops first.
+//! replicas per node and a full network can rule that out for ever; then the old task stops first, if
+//! that makes room.
 
 use super::addresses::full_networks;
 use super::nodes::takes_tasks;
@@ -17,7 +18,7 @@ pub(super) enum Overlap {
     Possible,
     /// Another slot of the service will make room.
     Later,
-    Impossible,
+    Impossible(Obstacle),
 }
 
 /// Room for second tasks of the slots of one service.
@@ -39,9 +40,28 @@ impl Room {
         self.is_changing = self.is_changing || tasks.iter().any(|task| is_changing(work, task));
     }
 
-    /// Decides whether the successor of a running task can start beside it. `home` is the only node
-    /// that it can have: in a global service, or with a claimed volume.
-    pub(super) fn overlap(&mut self, work: &mut Work<'_>, home: Option<NodeId>) -> Overlap {
+    /// Decides whether the successor of a running task can start beside it. `home` is the node of a
+    /// global service's task.
+    pub(super) fn overlap(
+        &mut self,
+        work: &mut Work<'_>,
+        old: &Task,
+        home: Option<NodeId>,
+    ) -> Overlap {
+        let home = home.or(old.node.filter(|_| work.is_anchored(old)));
+        let found = self.find_for_slot(work, home);
+        if let Overlap::Impossible(obstacle) = found {
+            if !obstacle.ends_with(work, old) {
+                // The successor waits for a node while the old task serves.
+                return Overlap::Possible;
+            }
+            self.obstacle = Some(obstacle);
+        }
+        found
+    }
+
+    /// `home` is the only node that the slot can have: in a global service, or with a claimed volume.
+    fn find_for_slot(&mut self, work: &mut Work<'_>, home: Option<NodeId>) -> Overlap {
         if let Some(home) = home {
             return self.find(work, &[home], false);
         }
@@ -74,10 +94,7 @@ impl Room {
             // No node is suitable: stopping the old task would not help.
             None => Overlap::Possible,
             Some(_) if is_changing => Overlap::Later,
-            Some(_) => {
-                self.obstacle = obstacle;
-                Overlap::Impossible
-            }
+            Some(obstacle) => Overlap::Impossible(obstacle),
         }
     }
 }
@@ -112,6 +129,13 @@ impl Obstacle {
         let active = placed.find(|(id, _)| id == node);
         let active = active.map_or(0, |(_, placed)| u64::from(placed.active));
         (active >= max).then_some(Self::Replicas)
+    }
+
+    /// True if stopping the task makes room for its successor. A port or a replica becomes free only on
+    /// the task's own node, which may be paused.
+    fn ends_with(self, work: &Work<'_>, task: &Task) -> bool {
+        let node = task.node.and_then(|node| work.view.node(&node));
+        self == Self::Addresses || node.is_some_and(|node| takes_tasks(node))
     }
 }
 

@@ -168,9 +168,11 @@ fn overlapping(
         return None;
     }
     // Without a node, the new task may be waiting for the room of the old one.
-    let home = home.or(old.node.filter(|_| work.is_anchored(old)));
-    let is_blocked =
-        !current.is_placed() && rollout.room.overlap(work, home) == Overlap::Impossible;
+    let is_blocked = !current.is_placed()
+        && matches!(
+            rollout.room.overlap(work, old, home),
+            Overlap::Impossible(_)
+        );
     (!is_blocked).then_some(old.id)
 }
 
@@ -258,14 +260,13 @@ fn update<'a>(
     rollout: &mut Rollout,
 ) -> Next {
     if rollout.starts_first() && task.status.state == TaskState::Running {
-        let home = home.or(task.node.filter(|_| work.is_anchored(task)));
-        match rollout.room.overlap(work, home) {
+        match rollout.room.overlap(work, task, home) {
             Overlap::Possible => return Next::Joined(restart::beside(work, task)),
             Overlap::Later => {
                 stay(work, tasks, task);
                 return Next::Stays;
             }
-            Overlap::Impossible => {}
+            Overlap::Impossible(_) => {}
         }
     }
     work.desire(task, DesiredState::Shutdown);

@@ -70,3 +70,23 @@ fn start_first_with_occupied_host_port_stops_first() {
     world.settle();
     assert_eq!(running(&world, web), (2, 0));
 }
+
+#[test]
+fn start_first_keeps_a_task_on_a_paused_node_that_has_the_only_room() {
+    let mut one_per_node = service_with_host_port();
+    one_per_node.endpoint.ports.clear();
+    one_per_node.task.placement.max_replicas = 1;
+    for spec in [service_with_host_port(), one_per_node] {
+        let mut world = World::latest(2);
+        let web = world.create(spec);
+        world.settle();
+        world.set_node(2, |node| node.spec.availability = Availability::Pause);
+        set_image(&mut world, web, "app:2");
+        world.settle();
+        let (new, old) = running(&world, web);
+        assert!(old > 0 && new + old == 2, "{}", world.show(web));
+        world.set_node(2, |node| node.spec.availability = Availability::Active);
+        world.settle();
+        assert_eq!(running(&world, web), (2, 0), "{}", world.show(web));
+    }
+}
