@@ -9,6 +9,7 @@ pub(crate) use objects::{
     payload_ref, payload_spec, put, service_id, session, spec, task_id,
 };
 
+use crate::problems::{Facts, Problems};
 use crate::{Draft, Store};
 use std::sync::Arc;
 use wsw_api::control::{Request, Rollback, Write};
@@ -277,6 +278,19 @@ impl World {
         let mut node = (**self.store.node(&node_id(number)).unwrap()).clone();
         change(&mut node);
         self.apply(vec![Change::PutNode(Box::new(node))]);
+    }
+
+    /// The advice for each problem, with its command.
+    pub(crate) fn advice(&self) -> String {
+        let facts = Facts {
+            now: self.now,
+            has_leader: true,
+            unreachable: Default::default(),
+            failing: None,
+            read_certificate: |_| None,
+        };
+        let all = Problems::of(&self.store, &facts);
+        Vec::from_iter(all.iter().map(|it| it.remedy())).join("\n")
     }
 
     /// Shows the service's tasks, one line each: `slot node desired state [error]`.

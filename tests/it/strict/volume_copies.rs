@@ -224,6 +224,9 @@ mod long {
         let id = target.id();
         target.hold(true);
         cluster.wait_state(&id, "down");
+        let claim = format!("wsw volume claim data {}", home.id());
+        let why = || manager.line("service why db").out;
+        until_value("the advice", why, |advice| advice.contains(&claim));
 
         // The oldest copy is deleted first, so the deletion of a later one shows that it was spared.
         workload.create(manager, "other", "source=later", &[]);

@@ -2,7 +2,6 @@
 
 use super::claim_tests::{PRESENT, report, set_availability, wanted, with_volume};
 use crate::fixture::{World, node_id};
-use crate::problems::{Facts, Problems};
 use crate::{standbys, strays};
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
@@ -280,15 +279,7 @@ fn loss_after_a_failover_points_to_the_old_home() {
     set_state(&mut world, 1, NodeState::Down);
     ask(&mut world, 2, &BOTH, Request::Expire(Time(7)));
     report(&mut world, "data", CopyState::Missing);
-    let facts = Facts {
-        now: world.now,
-        has_leader: true,
-        unreachable: Default::default(),
-        failing: None,
-        read_certificate: |_| None,
-    };
-    let all = Problems::of(&world.store, &facts);
-    let advice = Vec::from_iter(all.iter().map(|it| it.remedy())).join("\n");
+    let advice = world.advice();
     assert!(advice.contains("before its failover"), "{advice}");
     for harmful in ["empty volume", "volume rm"] {
         assert!(!advice.contains(harmful), "{advice}");

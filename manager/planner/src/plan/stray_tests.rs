@@ -1,5 +1,6 @@
 //! Tests of a swarm whose state differs from the disks of its nodes.
 
+use super::backup_tests;
 use super::claim_tests::{PRESENT, claims, database, report, wanted, with_volume};
 use super::move_tests::complete;
 use crate::fixture::{World, node_id};
@@ -159,6 +160,27 @@ fn old_copy_stays_until_the_new_home_has_reported() {
     assert_eq!(set_aside(&mut world), (false, true));
     report(&mut world, "data", PRESENT);
     assert_eq!(set_aside(&mut world), (true, false));
+}
+
+#[test]
+fn advice_names_the_old_copy_while_the_new_home_is_down() {
+    for has_backups in [false, true] {
+        let (mut world, id) = database();
+        if has_backups {
+            world.create_secret("keys", "word", &[]);
+            world.update(id, backup_tests::label);
+        }
+        let old = stray(current(&world), true);
+        claim_on(&mut world, 2);
+        report(&mut world, "data", PRESENT);
+        has(&mut world, 1, old);
+        world.node_status(2, NodeState::Down);
+        world.settle();
+        let advice = world.advice();
+        let claim = format!("wsw volume claim data {}", node_id(1));
+        assert!(advice.contains(&claim), "{advice}");
+        assert_eq!(advice.contains("volume restore"), has_backups, "{advice}");
+    }
 }
 
 #[test]

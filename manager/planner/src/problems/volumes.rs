@@ -18,8 +18,8 @@ pub(super) fn is_lost(view: &Store, claim: &VolumeClaim) -> bool {
     claim.binds() && claim.moving.is_none() && (is_gone || is_outdated)
 }
 
-/// Returns the advice and the command for a volume on which no task can start. They prefer a copy that a
-/// node has to a backup, and that to an empty volume.
+/// Returns the advice and the command for a volume on which no task can start. They prefer a current copy
+/// to a backup, and any copy or backup to an empty volume.
 pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
     let (name, home) = (&claim.name, view.node(&claim.node));
     let is_lost = is_lost(view, claim);
@@ -28,7 +28,15 @@ pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
     let standby = view.standby_with_copy(claim);
     let left = claim.replication.promotion.as_ref().map(|it| it.from);
     let is_old_home_down = left.is_some_and(|it| claim.moved_from == Some(it) && view.is_down(&it));
-    let (advice, fix) = match strays::best(view, claim) {
+    let best = strays::best(view, claim);
+    let back = match best {
+        // The age of a copy's data is not known.
+        Some((node, Kinship::Older)) => format!(
+            "choose the more recent of the last backup and the old copy that wsw volume ls --cluster lists. Just after a move that is the copy: use it with `wsw volume claim {name} {node}`. To go back to the backup"
+        ),
+        _ => "go back to the last backup".into(),
+    };
+    let (advice, fix) = match best {
         _ if !is_lost && is_closed && view.answers(&claim.node) => {
             let fix = format!("wsw node update --availability active {}", claim.node);
             return ("Let the volume's node take tasks again".into(), fix);
@@ -40,14 +48,11 @@ pub(super) fn remedy(view: &Store, claim: &VolumeClaim) -> (String, String) {
             },
             format!("wsw volume promote {name}"),
         ),
-        Some((node, kinship)) if kinship >= Kinship::Same || (is_lost && !has_backups) => (
+        Some((node, kinship)) if kinship >= Kinship::Same || !has_backups => (
             "use the copy that wsw volume ls --cluster lists",
             format!("wsw volume claim {name} {node}"),
         ),
-        _ if has_backups => (
-            "go back to the last backup",
-            format!("wsw volume restore --node NODE {name}"),
-        ),
+        _ if has_backups => (&*back, format!("wsw volume restore --node NODE {name}")),
         _ if is_old_home_down => (
             "start the node that it had before its failover, and look for the old copy",
             "wsw volume ls --cluster".into(),
