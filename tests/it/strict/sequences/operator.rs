@@ -378,7 +378,9 @@ impl Operator {
     pub fn compare_problems(&self) {
         for (role, client) in ["app_db", "app_web"].into_iter().zip(&self.clients) {
             until("the problems to agree with the client", || {
-                let is_own = |name: &Value| name.as_str().is_some_and(|it| it.starts_with(role));
+                // A killed `service run` leaves its service for some minutes.
+                let has_role = |name: &str| name.starts_with(role) && !name.contains("-run-");
+                let is_own = |name: &Value| name.as_str().is_some_and(has_role);
                 let mut services = self.list("/services?status=true");
                 services.retain(|it| is_own(&it["Spec"]["Name"]));
                 let sum = |key: &str| -> u64 {
