@@ -46,7 +46,7 @@ use crate::object::NodeDescription;
 /// Level of the first release.
 pub const FIRST_LEVEL: u32 = 1;
 /// Highest level that this version reads and writes.
-pub const LATEST_LEVEL: u32 = 12;
+pub const LATEST_LEVEL: u32 = 13;
 
 /// Engine label that announces a node's level.
 const LABEL: &str = "wsw.feature-level";
@@ -119,6 +119,14 @@ pub enum Feature {
     FrontDoor,
     /// Standbys of volumes, and failover.
     Standbys,
+    /// Owners that are recorded by identity, and the grants that only 0.5.0 has.
+    Owners,
+    /// Credentials that are bound to their server, or taken from secrets.
+    BoundCredentials,
+    /// Users that a restore suspends.
+    Suspensions,
+    /// What a node lacks for running tasks.
+    Abilities,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -153,6 +161,7 @@ impl Feature {
             | Self::Delivery
             | Self::FrontDoor
             | Self::Standbys => 12,
+            Self::Owners | Self::BoundCredentials | Self::Suspensions | Self::Abilities => 13,
             Self::Test => 1_000,
         }
     }
