@@ -211,7 +211,7 @@ impl PeerImages {
             };
             match ask(&connection, request).await.ok()?.0 {
                 BlobAnswer::Named { digest, tagged_at } => {
-                    // A manager gives no time for a name that it has from a worker.
+                    // A manager of version 0.4.0 gives no time for a name that it has from a worker.
                     let is_of_manager = source.role == NodeRole::Manager && tagged_at.0 > 0;
                     let from = source.name();
                     Some((
@@ -280,8 +280,8 @@ async fn ask(
 
 #[async_trait]
 impl Peers for PeerImages {
-    /// Managers first, and workers only if no manager has the name: a worker must not override an
-    /// image that the managers have. Within each group, the image that was tagged last wins.
+    /// Managers first, and workers only if no manager has the name: a worker's answer only explains
+    /// the error. Within each group, the image that was tagged last wins.
     async fn named(&self, name: &str) -> Option<PeerName> {
         let (managers, workers): (Vec<Source>, Vec<Source>) = self
             .known()

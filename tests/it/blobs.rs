@@ -115,15 +115,15 @@ mod long {
     }
 
     #[test]
-    fn all_nodes_find_a_workers_image_by_name() {
+    fn all_nodes_find_a_managers_image_by_name() {
         let cluster = Cluster::of(2);
-        let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
+        let manager = &cluster.manager;
         load(
-            worker,
-            &image_tar(worker.directory(), "tick", &guest("tick")),
+            manager,
+            &image_tar(manager.directory(), "tick", &guest("tick")),
         );
         // Nothing listens at the address of this registry.
-        worker.wsw(&["tag", "tick", "127.0.0.1:1/tick:1"]).ok();
+        manager.wsw(&["tag", "tick", "127.0.0.1:1/tick:1"]).ok();
         manager
             .line("service create -q -d --name pinned --mode global 127.0.0.1:1/tick:1")
             .ok();

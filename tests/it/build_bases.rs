@@ -1,4 +1,4 @@
-//! Base images of builds in a swarm: a worker never decides what a name means.
+//! Images of builds, containers and services in a swarm: a worker never decides what a name means.
 
 use crate::harness::{Cluster, Node, Run, guest, until_value};
 
@@ -20,7 +20,7 @@ mod strict {
     use super::*;
 
     #[test]
-    fn builds_never_take_a_workers_image_by_name() {
+    fn nothing_takes_a_workers_image_by_name() {
         let cluster = Cluster::of(2);
         let (manager, worker, other) = (&cluster.manager, &cluster.workers[0], &cluster.workers[1]);
         let base = "FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
@@ -39,10 +39,19 @@ mod strict {
         };
         refused(manager, "-q");
 
-        // A service takes the image, and its task says from where.
-        let flags = "--name app --no-resolve-image --constraint node.role==manager";
+        let pinned = format!("{NAME}@{}", id.trim());
+        let error = manager.line(&format!("run --rm {NAME}")).failed();
+        assert!(error.contains(&pinned), "{error}");
+        let flags = "--name app --constraint node.role==manager --restart-condition none";
         manager
             .line(&format!("service create -d {flags} {NAME}"))
+            .ok();
+        let errors = || manager.line("service ps --no-trunc app").out;
+        until_value("the task's refusal", errors, |text| text.contains(&pinned));
+
+        // A service takes the image by its digest, and its task says from where.
+        manager
+            .line(&format!("service update -d --image {pinned} app"))
             .ok();
         let messages = || {
             let tasks = manager.line("service ps -q app").ok().replace('\n', " ");
@@ -54,10 +63,10 @@ mod strict {
         until_value("the image's origin", messages, |text| {
             text.contains(&origin)
         });
-        // The manager's copy is still the worker's image, until a user of the manager names it.
+        // The manager's copy has no tag until a user of the manager gives it one.
         refused(manager, "-q");
         refused(other, "-q");
-        manager.wsw(&["tag", NAME, NAME]).ok();
+        manager.wsw(&["tag", &pinned, NAME]).ok();
         build(manager, &on_top, "-q").ok();
         refused(other, "--pull");
         build(other, &on_top, "-q").ok();

@@ -151,7 +151,7 @@ impl BuildHost {
         if image.digest == name {
             return Some(image);
         }
-        if pull || images.is_named_by_worker(name) {
+        if pull {
             return None;
         }
         let own = format!("{}/{}", image.platform.os, image.platform.architecture);

@@ -6,7 +6,7 @@
 
 use super::Node;
 use super::backup::IS_MEMBER;
-use super::swarm_backups::{BLOBS, IMAGES, MISSING, STATE, Scratch};
+use super::swarm_backups::{BLOBS, IMAGES, MISSING, STATE, Scratch, TOP};
 use crate::{host, network};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +18,8 @@ use wsw_api::host_labels;
 use wsw_api::reference::Reference;
 use wsw_api::volume::STATE_REPOSITORY;
 use wsw_api::{Error, NodeId, Result};
+use wsw_archive::Root;
+use wsw_archive::untrusted::Listing;
 use wsw_dockerapi::backend::{RecoverRequest, RestoreRequest};
 use wsw_images::Sink;
 use wsw_manager::backup::Backup;
@@ -30,6 +32,8 @@ use wsw_runtime::volumes::Restic;
 /// Longest wait for a node of the old swarm, and the number of those that are asked at a time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_PROBES: usize = 256;
+/// Size of a file of a snapshot that is read whole, such as the state.
+const MAX_FILE: u64 = 4 << 30;
 
 /// Digests of images, by their names in services.
 type Digests = BTreeMap<String, String>;
@@ -84,13 +88,16 @@ impl Node {
             .ok_or_else(|| unread("it has no snapshot".into()))?;
         let scratch = Scratch::create(&self.paths).map_err(Error::internal)?;
         let id = snapshot.id.as_str();
+        let checked = restic.check(id, listing()).await.map_err(unread)?;
         let extract = async |path: &str| {
-            let extracted = restic.extract(id, &format!("/{path}"), &scratch.0).await;
-            extracted.map(|()| scratch.0.join(path)).map_err(unread)
+            let extracted = restic
+                .extract(&checked, &format!("/{path}"), &scratch.0)
+                .await;
+            extracted.map_err(unread)
         };
-        let read = |path| std::fs::read(path).map_err(|error| unread(error.to_string()));
         // The state comes alone, so that a missing key or a running swarm costs no long transfer.
-        let archive = read(extract(STATE).await?)?;
+        extract(STATE).await?;
+        let archive = read(&scratch, STATE).map_err(unread)?;
         let mut backup = self
             .open_backup(archive.into(), request.unlock_key.as_deref())
             .await?;
@@ -115,7 +122,7 @@ impl Node {
         sink.message("", format!("state: snapshot {id:.8}, made {age} ago"))
             .await;
         sink.message("", "images: reading").await;
-        extract(super::swarm_backups::TOP).await?;
+        extract(TOP).await?;
         let mut images: Digests = read_json(&scratch, IMAGES).map_err(unread)?;
         let mut missing: BTreeSet<String> = read_json(&scratch, MISSING).unwrap_or_default();
         while let Some((earlier, _)) = snapshots.pop().filter(|_| !missing.is_empty()) {
@@ -144,7 +151,7 @@ impl Node {
         }
         for survivor in &survivors {
             let name = node_name(&backup.store, survivor);
-            sink.message("", format!("node {name}: it still runs, and keeps its volumes; if this manager has a new address, it counts as down until you run there what wsw swarm join-token worker prints")).await;
+            sink.message("", format!("node {name}: it still runs, and keeps its volumes, but is suspended; if this manager has a new address, it counts as down until you also run there what wsw swarm join-token worker prints")).await;
         }
         let volumes = self.runtime.volumes().list().into_iter();
         backup.recovery = Some(Recovery {
@@ -163,12 +170,22 @@ impl Node {
     }
 }
 
+/// Several snapshots are written to one directory, so none may leave a link there.
+fn listing() -> Listing {
+    Listing::of(TOP).of_plain_files()
+}
+
+fn read(scratch: &Scratch, name: &str) -> std::result::Result<Vec<u8>, String> {
+    let read = Root::open(&scratch.0).and_then(|root| root.read(name, MAX_FILE));
+    let found = read.map_err(|error| format!("{name}: {error}"))?;
+    found.ok_or_else(|| format!("it lacks {name}"))
+}
+
 fn read_json<T: serde::de::DeserializeOwned>(
     scratch: &Scratch,
     name: &str,
 ) -> std::result::Result<T, String> {
-    let bytes = std::fs::read(scratch.0.join(name)).map_err(|error| error.to_string())?;
-    serde_json::from_slice(&bytes).map_err(|error| error.to_string())
+    serde_json::from_slice(&read(scratch, name)?).map_err(|error| error.to_string())
 }
 
 /// Extracts the images that the last snapshot lacks from an earlier one, as far as that has them.
@@ -178,6 +195,7 @@ async fn earlier_images(
     scratch: &Scratch,
     missing: &BTreeSet<String>,
 ) -> std::result::Result<Digests, String> {
+    let id = &restic.check(id, listing()).await?;
     restic
         .extract(id, &format!("/{IMAGES}"), &scratch.0)
         .await?;

@@ -9,6 +9,7 @@
 //! atomic      replacing a file in one step         files       the runtime's own files
 //! local       `docker cp` at the client            portable    the same without Linux
 //! mirror/     keeps a directory equal to one that changes, for moves, backups, imports and exports
+//! untrusted   the rule for all that others can write, and each place where a node reads it
 //! linux/      root   confines paths to a tree      open        `openat2`, repeated
 //!             node   reads a file of it            child       creates and removes one
 //!             pack   a path → tar                  metadata    its owner, mode and time
@@ -44,6 +45,8 @@ pub mod path;
 mod portable;
 mod reader;
 mod sparse;
+#[cfg(target_os = "linux")]
+pub mod untrusted;
 
 pub use atomic::{AtomicFile, Durability};
 pub use chunks::ChunkWriter;

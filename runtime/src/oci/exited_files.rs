@@ -225,7 +225,8 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
                     device, recursive, ..
                 } => (device, !recursive),
                 Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) | Kind::Plugin(_) => {
-                    (volumes.data(&mount.source), true)
+                    let data = volumes.checked_data(&mount.source);
+                    (data.map_err(|e| Error::io("mount a volume", &e))?, true)
                 }
             };
         }

@@ -102,12 +102,16 @@ pub(super) fn network(
     Ok(Some(namespace))
 }
 
+/// Size of `/etc/hostname`, to which a container can write.
+const MAX_HOSTNAME_FILE: u64 = 4 << 10;
+
 /// Gives a container the host name in its files, which are those of another container. Blocking.
 pub(super) fn rename(request: &TaskRequest, bundle: &Path) -> Result<TaskRequest> {
-    let hostname = std::fs::read_to_string(bundle.join("hostname"))
+    let hostname = wsw_archive::files::read_bounded(&bundle.join("hostname"), MAX_HOSTNAME_FILE)
         .map_err(|e| Error::io("read the host name of another container", &e))?;
     let mut request = request.clone();
-    Arc::make_mut(&mut request.spec).container.hostname = hostname.trim().to_owned();
+    Arc::make_mut(&mut request.spec).container.hostname =
+        String::from_utf8_lossy(&hostname).trim().to_owned();
     Ok(request)
 }
 

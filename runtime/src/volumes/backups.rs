@@ -269,7 +269,7 @@ impl Volumes {
                 .ok_or_else(|| io::Error::other("it was cancelled"))
         };
         self.make_room(job.keys().map(|name| disk::size(&self.data(name))).sum())?;
-        let new = |name: &String| Shadow::new(self, &self.data(name));
+        let new = |name: &String| Shadow::new(self, &self.checked_data(name)?);
         let mut shadows = job.keys().map(new).collect::<io::Result<Vec<_>>>()?;
         // The second pass copies what has changed during the long first one.
         for _ in 0..2 {

@@ -18,7 +18,7 @@ use wsw_api::mount::volume_name;
 use wsw_api::problem::Warning;
 use wsw_api::time::Time;
 use wsw_api::volume::{CopyId, DAMAGED, OwnCopy};
-use wsw_archive::files;
+use wsw_archive::{files, untrusted};
 
 /// Directory of the volume's files, which tasks mount.
 pub(super) const DATA: &str = "_data";
@@ -246,6 +246,7 @@ pub(super) fn complete_incoming(
     meta: &Meta,
     copy: CopyId,
 ) -> io::Result<()> {
+    untrusted::check_directory(&incoming.join(DATA))?;
     files::write_synced(&incoming.join(META), &serde_json::to_vec(meta)?, 0o600)?;
     discard_received(directory, copy)?;
     fs::rename(incoming, received(directory, copy))?;

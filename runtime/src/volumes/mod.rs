@@ -37,7 +37,7 @@ pub use backups::{BackupJob, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
 pub use plugin_api::Endpoint;
-pub use restic::Restic;
+pub use restic::{CheckedSnapshot, Restic};
 pub use standby::{Duty, Fence, Refusal};
 pub use usage::own_name;
 pub use watch::{Change, Watch};
@@ -217,6 +217,12 @@ impl Volumes {
     /// Directory of the volume's files.
     pub(crate) fn data(&self, name: &str) -> PathBuf {
         self.directory.join(name).join(disk::DATA)
+    }
+
+    /// The same for mounting or copying them. An earlier version may have restored a link to anywhere.
+    pub(crate) fn checked_data(&self, name: &str) -> std::io::Result<PathBuf> {
+        let data = self.data(name);
+        wsw_archive::untrusted::check_directory(&data).map(|()| data)
     }
 
     /// Lists all volumes by name.

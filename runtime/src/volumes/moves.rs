@@ -191,7 +191,7 @@ impl Volumes {
         output: impl Write,
     ) -> io::Result<()> {
         let mut output = BufWriter::with_capacity(BUFFER, output);
-        let data = self.data(&moving.name);
+        let data = self.checked_data(&moving.name)?;
         let meta = disk::read(&self.directory, &moving.name)?;
         let offer = Offer {
             name: moving.name.clone(),

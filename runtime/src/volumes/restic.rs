@@ -2,7 +2,8 @@
 //!
 //! Owns: its command lines and the reading of its output, from version 0.14 on.
 //! Invariants: repository and credentials are in its environment, which other users cannot read. It is
-//! never ended because it is slow, and it ends with the call's future and with the daemon.
+//! never ended because it is slow, and it ends with the call's future and with the daemon. It writes only the
+//! files of a [`CheckedSnapshot`].
 
 use serde::Deserialize;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,6 +16,7 @@ use tokio::process::Command;
 use wsw_api::Time;
 use wsw_api::payload::PayloadData;
 use wsw_api::volume::{Snapshot, credentials};
+use wsw_archive::untrusted::{Kind, Listing};
 
 /// Length of a line of output. The list of snapshots is one line, with 500 bytes for each.
 const MAX_LINE: u64 = 32 << 20;
@@ -45,6 +47,23 @@ pub(super) struct RestorePlan {
     /// Length of the snapshot's files.
     pub bytes: u64,
     pub keeps_holes: bool,
+}
+
+/// A snapshot whose files have passed a [`Listing`]. It has the whole ID, which is the digest of its content.
+pub struct CheckedSnapshot(String);
+
+/// Line of `ls --json`.
+#[derive(Deserialize)]
+#[serde(tag = "struct_type", rename_all = "lowercase")]
+enum Line {
+    Snapshot {
+        id: String,
+    },
+    Node {
+        name: String,
+        path: String,
+        r#type: String,
+    },
 }
 
 /// Element of `snapshots --json`.
@@ -147,8 +166,50 @@ impl Restic {
         Ok(snapshots)
     }
 
+    /// Checks the files of a snapshot, which anybody with the repository's password may have made.
+    pub async fn check(
+        &self,
+        snapshot: &str,
+        mut listing: Listing,
+    ) -> Result<CheckedSnapshot, String> {
+        let (mut whole_id, mut checked) = (None, Ok(()));
+        let mut add = |line: &str| match serde_json::from_str(line) {
+            Ok(Line::Snapshot { id })
+                if whole_id.is_none() && id.starts_with(&snapshot.to_ascii_lowercase()) =>
+            {
+                whole_id = Some(id);
+                Ok(())
+            }
+            Ok(Line::Node { name, path, r#type }) => {
+                let kind = match r#type.as_str() {
+                    "dir" => Kind::Directory,
+                    "file" => Kind::File,
+                    "symlink" => Kind::Symlink,
+                    _ => Kind::Special,
+                };
+                listing.add(&path, &name, kind)
+            }
+            _ => Err("restic's list of its files cannot be read".to_owned()),
+        };
+        let read = |line: &str| {
+            if checked.is_ok() {
+                checked = add(line);
+            }
+        };
+        self.run(&["ls", "--json", "--no-lock", snapshot], None, read)
+            .await?;
+        let checked = checked.and_then(|()| listing.finish());
+        checked.map_err(|why| format!("snapshot {snapshot:.8} is refused: {why}"))?;
+        whole_id
+            .map(CheckedSnapshot)
+            .ok_or_else(|| format!("snapshot {snapshot:.8} not found"))
+    }
+
     /// Measures a snapshot.
-    pub(super) async fn plan_restore(&self, snapshot: &str) -> Result<RestorePlan, String> {
+    pub(super) async fn plan_restore(
+        &self,
+        CheckedSnapshot(snapshot): &CheckedSnapshot,
+    ) -> Result<RestorePlan, String> {
         let mut keeps_holes = false;
         let read = |line: &str| keeps_holes |= line.contains("--sparse");
         self.run(&["restore", "--help"], None, read).await?;
@@ -165,7 +226,7 @@ impl Restic {
     /// Writes the files of a snapshot into a directory, and reads them again.
     pub(super) async fn restore(
         &self,
-        snapshot: &str,
+        CheckedSnapshot(snapshot): &CheckedSnapshot,
         plan: &RestorePlan,
         directory: &Path,
     ) -> Result<(), String> {
@@ -177,7 +238,7 @@ impl Restic {
     /// Writes one file or directory of a snapshot below a directory.
     pub async fn extract(
         &self,
-        snapshot: &str,
+        CheckedSnapshot(snapshot): &CheckedSnapshot,
         path: &str,
         directory: &Path,
     ) -> Result<(), String> {

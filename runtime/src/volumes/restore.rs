@@ -11,6 +11,7 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 use wsw_api::volume::{CopyId, MoveProgress, Repository};
+use wsw_archive::untrusted::Listing;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -25,6 +26,8 @@ impl Volumes {
         let restic = self.restic(&moving.name, repository)?;
         let is_wanted = |state: &State| state.phase(moving).is_some();
         let (copy, known) = self.admit_restore(moving).map_err(|why| why.to_string())?;
+        let snapshot = restic.check(snapshot, Listing::of(disk::DATA));
+        let snapshot = &self.while_wanted(is_wanted, snapshot).await?;
         let plan = self.while_wanted(is_wanted, restic.plan_restore(snapshot));
         let plan = plan.await?;
         // The size includes holes. If these are kept, the volume's last size is the better guess.
@@ -45,9 +48,6 @@ impl Volumes {
         self.while_wanted(is_wanted, restored).await?;
         let (this, moving) = (self.clone(), moving.clone());
         blocking(move || {
-            if std::fs::read_dir(incoming.path())?.count() != 1 {
-                return Err(io::Error::other("the snapshot is not one of a volume"));
-            }
             rustix::fs::syncfs(std::fs::File::open(incoming.path())?)?;
             this.report_move(&moving, MoveProgress::Copied);
             while !this.await_last_phase(&moving)? {}

@@ -194,6 +194,17 @@ async fn exited_containers_keep_volumes_after_a_restart() {
 }
 
 #[test]
+fn a_link_in_place_of_the_files_is_not_mounted() {
+    let directory = tempfile::tempdir().unwrap();
+    let volumes = opened(directory.path());
+    let take = || volumes.take(TaskId::from_bytes([1; 16]), ("/data", false), new("data"));
+    let data = take().unwrap().0.mountpoint;
+    std::fs::remove_dir(&data).unwrap();
+    std::os::unix::fs::symlink(directory.path(), data).unwrap();
+    assert!(take().unwrap_err().to_string().contains("symbolic link"));
+}
+
+#[test]
 fn removes_unnamed_volumes_with_their_task() {
     let dir = tempfile::tempdir().unwrap();
     let volumes = opened(dir.path());

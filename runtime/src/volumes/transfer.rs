@@ -9,6 +9,7 @@
 use super::disk::{self, Incomplete, Meta};
 use super::moves::{BUFFER, PROGRESS_INTERVAL, UNMOUNT_TIMEOUT};
 use super::{Kind, NewVolume, State, Volumes};
+use rustix::fs::FileType;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -18,6 +19,7 @@ use std::time::Instant;
 use wsw_api::mount::volume_name;
 use wsw_api::standalone::names::container_id;
 use wsw_api::volume::transfer::{Direction, PROJECT_PATH, Transfer};
+use wsw_archive::Root;
 use wsw_archive::mirror::{self, Reply, Sender};
 
 impl Volumes {
@@ -80,7 +82,7 @@ impl Volumes {
             }
             (Direction::Import { replaces, .. }, _) => self.check_import(&state, name, *replaces),
             (Direction::Export, None) => Err(io::Error::other("no such volume")),
-            (Direction::Export, Some(_)) => Ok(()),
+            (Direction::Export, Some(_)) => self.checked_data(name).map(drop),
         }
     }
 
@@ -145,7 +147,8 @@ impl Volumes {
             .get(PROJECT_PATH)
             .filter(|_| name.ends_with(mirror::ONE_FILE));
         if let Some(file) = path.and_then(|it| it.rsplit('/').next())
-            && !copy.path().join(disk::DATA).join(file).is_file()
+            && !(Root::open(&copy.path().join(disk::DATA))?.find(file))
+                .is_ok_and(|node| node.kind() == FileType::RegularFile)
         {
             let why = format!("the volume stands for one file, which has to be named {file}");
             return Err(io::Error::other(why));

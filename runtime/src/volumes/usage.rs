@@ -11,6 +11,7 @@ use std::ffi::CString;
 use std::path::Path;
 use std::time::Duration;
 use wsw_api::TaskId;
+use wsw_api::mount::volume_name;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::Settings;
 use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
@@ -44,6 +45,10 @@ impl Volumes {
             new.name = own_name(task, target);
             new.labels.insert(ANONYMOUS.into(), String::new());
             new.labels.insert(OWNER.into(), task.to_string());
+        }
+        if volume_name(&new.name).is_ok() {
+            let checked = self.checked_data(&new.name);
+            checked.map_err(|why| Error::Invalid(format!("volume {}: {why}", new.name)))?;
         }
         let volume = self.make(new, Some((task, target, read_only)))?;
         let kind = Kind::of(&volume)

@@ -54,7 +54,7 @@ impl Workload {
     /// The same in an existing cluster.
     pub fn database_on(self, cluster: Cluster, flags: &[&str]) -> Cluster {
         cluster.set_heartbeat("10s");
-        self.load(&cluster.workers);
+        self.load(cluster.nodes());
         cluster.set_availability(&cluster.manager, "drain");
         cluster.set_availability(&cluster.workers[1], "pause");
         self.create(&cluster.manager, "db", "source=data", flags);

@@ -77,11 +77,11 @@ impl Sites {
         format!("--constraint node.id=={}", self.cluster.workers[site].id())
     }
 
-    /// Starts the servers `a` and `b` in one overlay network, at the two sites. The second site gets the
-    /// image from the first.
+    /// Starts the servers `a` and `b` in one overlay network, at the two sites. Both get the image from the
+    /// manager.
     fn containers(&self) -> [Container; 2] {
         let manager = &self.cluster.manager;
-        Workload::Container.load([&self.cluster.workers[0]]);
+        Workload::Container.load([manager]);
         manager.line("network create -d overlay net").ok();
         [(0, "a"), (1, "b")].map(|(site, name)| {
             let flags = format!(

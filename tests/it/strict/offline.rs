@@ -59,7 +59,7 @@ fn task_stays_with_its_node(workload: Workload) {
     require!(Root);
     let net = Net::of(3);
     let mut cluster = fleet(&net);
-    workload.load(&cluster.workers);
+    workload.load(cluster.nodes());
     let manager = &cluster.manager;
     let cache = |name: &str| format!("source={name},volume-label=wsw.volume.scope=node");
     workload.create(manager, "kept", &cache("kept"), &[]);
@@ -124,7 +124,7 @@ fn removed_node_stops_and_forgets(workload: Workload) {
     let net = Net::of(3);
     let cluster = fleet(&net);
     let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
-    workload.load([worker]);
+    workload.load([manager, worker]);
     workload.create(manager, "kept", "source=data", &KEEP);
     worker.wait_starts("data", 1);
     let stored = worker.data_root().join("tasks/offline");
@@ -213,7 +213,7 @@ mod long {
         require!(Root, tun());
         let net = Net::of(3);
         let mut cluster = fleet(&net);
-        Workload::Container.load(&cluster.workers);
+        Workload::Container.load(cluster.nodes());
         let manager = &cluster.manager;
         cluster.set_availability(&cluster.workers[1], "active");
         manager.line("network create -d overlay net").ok();
@@ -333,7 +333,7 @@ mod long {
         require!(Root);
         let net = Net::of(3);
         let mut cluster = fleet(&net);
-        Workload::Wasm.load(&cluster.workers);
+        Workload::Wasm.load(cluster.nodes());
         for name in ["lost", "whole"] {
             Workload::Wasm.create(&cluster.manager, name, &format!("source={name}"), &KEEP);
             cluster.manager.wait_running(name, 1);
@@ -364,8 +364,8 @@ mod long {
         require!(Root);
         let net = Net::of(3);
         let mut cluster = fleet(&net);
-        Workload::Container.load(&cluster.workers);
-        Workload::Wasm.load(&cluster.workers);
+        Workload::Container.load(cluster.nodes());
+        Workload::Wasm.load(cluster.nodes());
         let (manager, worker) = (&cluster.manager, &cluster.workers[0]);
         let script = "trap 'until [ -e /data/go ]; do busybox usleep 20000; done; printf y >>/data/stops; exit' USR1; printf x >>/data/starts; tail -f /dev/null & wait";
         let program = [

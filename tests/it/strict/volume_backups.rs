@@ -83,6 +83,24 @@ fn returns_after_the_loss_of_a_node(workload: Workload) {
     home.wait_starts("data", 2);
     assert_eq!(rows(home, "data"), "first");
 
+    // Whoever has the password can add a snapshot. This one is not the last.
+    let forged = manager.directory().join("forged");
+    fs::create_dir(&forged).unwrap();
+    std::os::unix::fs::symlink("../other/_data", forged.join("_data")).unwrap();
+    let mut restic = Command::new("restic");
+    restic.args([
+        "--no-cache",
+        "backup",
+        "--time=2001-01-01 00:00:00",
+        "_data",
+    ]);
+    restic.env("RESTIC_REPOSITORY", directory.join("data"));
+    run(restic.env("RESTIC_PASSWORD", PASSWORD).current_dir(forged)).ok();
+    let refusal = manager
+        .line("volume restore -f --at 2002-01-01T00:00 data")
+        .failed();
+    assert!(refusal.contains("is not the directory _data"), "{refusal}");
+
     manager.wait_running("db", 1);
     cluster.set_heartbeat("1s");
     cluster.workers[0].kill();

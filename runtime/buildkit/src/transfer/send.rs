@@ -10,9 +10,9 @@ use crate::{Files, ImageArchive};
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
 use http::HeaderMap;
-use rustix::fs::{Mode, OFlags, openat};
+use rustix::fs::{FileType, Mode, OFlags, openat};
 use std::ffi::OsString;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
@@ -96,6 +96,7 @@ pub async fn send_directory(channel: &Channel, files: Files) -> Result<u64, Stat
     let (requests, asked) = mpsc::channel(QUEUE);
     let sending = tokio::task::spawn_blocking(move || {
         let root = PathBuf::from(proc_path(files.as_fd()));
+        let tree = Root::untrusted(files.as_fd().try_clone_to_owned()?).without_symlinks();
         let mut listed = Vec::new();
         list(&root, Path::new(""), 0, &mut listed)?;
         std::thread::scope(|threads| {
@@ -114,7 +115,7 @@ pub async fn send_directory(channel: &Channel, files: Files) -> Result<u64, Stat
                 Ok::<_, io::Error>(())
             };
             let listing = threads.spawn(listing);
-            let served = serve(&root, &paths, asked, &frames);
+            let served = serve(&tree, &paths, asked, &frames);
             let listed = listing.join();
             listed.unwrap_or_else(|_| Err(io::Error::other("the list was cut off")))?;
             served
@@ -219,7 +220,7 @@ fn list(
 
 /// Sends the content of files until the client has all that it wants. Returns its size.
 fn serve(
-    root: &Path,
+    tree: &Root,
     paths: &[&Path],
     mut asked: mpsc::Receiver<Packet>,
     frames: &Frames,
@@ -235,8 +236,14 @@ fn serve(
             return Ok(bytes);
         }
         let path = usize::try_from(id).ok().and_then(|id| paths.get(id));
-        let path = path.ok_or_else(|| io::Error::other(format!("there is no file {id}")))?;
-        let mut file = File::open(root.join(path))?;
+        let node = path
+            .map(|path| tree.find_link(path.as_os_str().as_bytes()))
+            .transpose()?;
+        // The client may ask for any entry of the list, also for a link to a file of the node.
+        let node = node.filter(|node| node.kind() == FileType::RegularFile);
+        let mut file = node
+            .ok_or_else(|| io::Error::other(format!("there is no file {id}")))?
+            .read()?;
         loop {
             let mut data = Vec::with_capacity(PIECE);
             let read = (&mut file).take(PIECE as u64).read_to_end(&mut data)?;
@@ -255,4 +262,32 @@ fn serve(
         }
     }
     Err(io::ErrorKind::BrokenPipe.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_link_has_no_content() {
+        let dir = tempfile::tempdir().unwrap();
+        let (top, outside) = (dir.path().join("top"), dir.path().join("outside"));
+        fs::create_dir(&top).unwrap();
+        fs::write(&outside, "private").unwrap();
+        fs::write(top.join("file"), "own").unwrap();
+        std::os::unix::fs::symlink(outside, top.join("link")).unwrap();
+        let tree = Root::open(&top).unwrap().without_symlinks();
+        let ask_for = |name: &str| {
+            let ((frames, _sent), (requests, asked)) = (mpsc::channel(QUEUE), mpsc::channel(QUEUE));
+            for kind in [Packet::REQUEST, Packet::FINISH] {
+                let packet = Packet {
+                    kind,
+                    ..Packet::default()
+                };
+                requests.blocking_send(packet).unwrap();
+            }
+            serve(&tree, &[Path::new(name)], asked, &frames).ok()
+        };
+        assert_eq!([ask_for("file"), ask_for("link")], [Some(3), None]);
+    }
 }

@@ -139,7 +139,6 @@ impl Index {
                 .extend(known.image.repo_digests.iter().cloned());
             record.blobs.extend(known.blobs.iter().cloned());
             record.origin.clone_from(&known.origin);
-            names.iter().for_each(|name| record.confirm(name));
         }
         names
             .iter()
@@ -172,15 +171,14 @@ impl Index {
     }
 
     /// Returns the digest of the image with exactly this name, and when it was last tagged. The time
-    /// is zero for a worker's name, which tells other nodes not to trust it.
+    /// is never zero, by which managers of version 0.4.0 mark a worker's name.
     pub(crate) fn named(&self, name: &Reference) -> Option<(String, Time)> {
         let digest = self.names.get(&name.tagged())?;
         let tagged = self.images.get(digest)?.image.tagged_at;
-        let tagged = tagged.filter(|_| !self.is_named_by_worker(name));
         let digest = self
             .list_of(&name.tagged())
             .unwrap_or_else(|| digest.clone());
-        Some((digest, tagged.unwrap_or_default()))
+        Some((digest, tagged.unwrap_or_default().max(Time(1))))
     }
 
     fn tags(&self, digest: &str) -> Vec<String> {
@@ -268,7 +266,6 @@ impl Index {
                 self.names
                     .get(&name.tagged())
                     .is_some_and(|to| to == digest)
-                    && !self.is_named_by_worker(name)
             })
     }
 
@@ -292,7 +289,6 @@ impl Index {
         self.name_list(&name.tagged(), self.list_of(text).as_ref());
         self.names.insert(name.tagged(), digest.clone());
         if let Some(record) = self.record_mut(&digest) {
-            record.confirm(name);
             record.image.tagged_at = Some(now);
         }
         Ok(digest)

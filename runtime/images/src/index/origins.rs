@@ -1,63 +1,89 @@
 //! What the index remembers about images of other nodes.
 
-use super::{Index, Record};
+use super::Index;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Origin {
     /// Node that the image was copied from.
     node: String,
-    /// Full names that the image has only because a worker has them.
+    /// Full names that version 0.4.0 or earlier has taken from a worker. Empty once the index is open.
     worker_names: BTreeSet<String>,
 }
 
-impl Record {
-    /// Records that a user or a registry has given the image this name.
-    pub(super) fn confirm(&mut self, name: &Reference) {
-        if let Some(origin) = &mut self.origin {
-            origin.worker_names.remove(&name.tagged());
-        }
-    }
-}
-
 impl Index {
-    /// Records where an image came from. One that was found by its name gets that name, which comes
-    /// with true if a manager has given it.
+    /// Records where an image came from. One that was found by a manager's name gets that name.
     pub(crate) fn set_origin(
         &mut self,
         digest: &str,
         node: String,
-        name: Option<(String, bool)>,
+        name: Option<String>,
     ) -> Result<()> {
         let record = self.record_mut(digest);
         let record = record.ok_or_else(|| Error::NoSuchImage(digest.to_owned()))?;
-        let origin = record.origin.get_or_insert_default();
-        origin.node = node;
-        if let Some((name, is_of_manager)) = name {
-            if is_of_manager {
-                origin.worker_names.remove(&name);
-            } else {
-                origin.worker_names.insert(name.clone());
-            }
-            self.names.insert(name, digest.to_owned());
-        }
+        record.origin.get_or_insert_default().node = node;
+        self.names
+            .extend(name.map(|name| (name, digest.to_owned())));
         Ok(())
     }
 
-    fn origin(&self, digest: &str) -> Option<&Origin> {
-        self.images.get(digest)?.origin.as_ref()
-    }
-
     pub(crate) fn copied_from(&self, digest: &str) -> Option<String> {
-        Some(self.origin(digest)?.node.clone())
+        Some(self.images.get(digest)?.origin.as_ref()?.node.clone())
     }
 
-    pub(crate) fn is_named_by_worker(&self, name: &Reference) -> bool {
-        let name = name.tagged();
-        let origin = self.names.get(&name).and_then(|digest| self.origin(digest));
-        origin.is_some_and(|origin| origin.worker_names.contains(&name))
+    /// Removes the names that came from workers. The images stay.
+    pub(crate) fn forget_names_of_workers(&mut self) {
+        let images = self.images.iter();
+        let marked = images.filter(|(_, it)| {
+            it.origin
+                .as_ref()
+                .is_some_and(|it| !it.worker_names.is_empty())
+        });
+        for digest in Vec::from_iter(marked.map(|(digest, _)| digest.clone())) {
+            let origin = self.record_mut(&digest).and_then(|it| it.origin.as_mut());
+            for name in origin
+                .map(|it| std::mem::take(&mut it.worker_names))
+                .unwrap_or_default()
+            {
+                if self.names.get(&name) == Some(&digest) {
+                    tracing::warn!(
+                        name,
+                        digest,
+                        "removing the name of an image, which came from a worker"
+                    );
+                    self.names.remove(&name);
+                    self.name_list(&name, None);
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wsw_api::image::Image;
+    use wsw_api::reference::Reference;
+
+    #[test]
+    fn names_that_an_earlier_version_took_from_workers_mean_nothing() {
+        let [theirs, own] = ["theirs:1", "own:1"].map(|name| Reference::parse(name).unwrap());
+        let (mut index, digest) = (Index::default(), "sha256:a".to_owned());
+        let image = Image {
+            digest: digest.clone(),
+            ..Image::default()
+        };
+        index.add(image, BTreeSet::new(), &[theirs.clone(), own]);
+        index.record_mut(&digest).unwrap().origin = Some(Origin {
+            node: "worker".into(),
+            worker_names: [theirs.tagged()].into(),
+        });
+        index.forget_names_of_workers();
+        assert_eq!(
+            ["theirs:1", "own:1"].map(|name| index.content(name).ok()),
+            [None, Some(digest)]
+        );
     }
 }

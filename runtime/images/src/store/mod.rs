@@ -135,7 +135,8 @@ impl Images {
         let staging = root.join("tmp");
         let _ = std::fs::remove_dir_all(&staging);
         files::directory(&staging, 0o700)?;
-        let (blobs, (disk, index)) = (Blobs::open(root)?, IndexFiles::open(root)?);
+        let (blobs, (disk, mut index)) = (Blobs::open(root)?, IndexFiles::open(root)?);
+        index.forget_names_of_workers();
         let swept = blobs.sweep(&index.blobs());
         if swept > 0 {
             tracing::info!(swept, "removed unreferenced blobs");

@@ -1,5 +1,5 @@
-//! Images from other nodes of the swarm: by digest, before the registry is asked; by name, if the
-//! registry does not have them.
+//! Images from other nodes of the swarm: by digest, before the registry is asked; by a manager's name, if
+//! the registry does not have them.
 //!
 //! Owns: the steps of such a transfer. The daemon provides the connections ([`Peers`]).
 //! Invariants: peers are not trusted: each blob is verified by its digest, and sizes are checked
@@ -9,7 +9,7 @@
 use super::Images;
 use super::fetch::wants;
 use super::offers::CodeAnswer;
-use super::origins::{Fallback, PeerName};
+use super::origins::{self, Fallback, PeerName, Unnamed};
 use super::peer_blobs::RETRY_DELAY;
 use super::pull::{PullRequest, PullResult, platform_of, shown};
 use crate::choose::{self, MAX_DEPTH};
@@ -118,19 +118,17 @@ impl Images {
         Ok(copied.await?.ok_or_else(missing)?.image)
     }
 
-    /// Copies an image that only other nodes have, by its name. The image gets the name on this
-    /// node, too.
+    /// Copies an image that a manager has, by its name. The image gets the name on this node, too.
     pub(super) async fn pull_from_peers_by_name(
         &self,
         request: &PullRequest,
         fallback: Fallback,
-    ) -> Option<PullResult> {
-        let peers = self.peers().filter(|_| fallback != Fallback::None)?;
-        let reference = Reference::parse(&request.reference)
-            .ok()
-            .filter(|reference| reference.digest.is_none())?;
-        let named = peers.named(&reference.tagged()).await;
-        let named = named.filter(|named| named.is_of_manager || fallback == Fallback::AnyNode)?;
+    ) -> Result<PullResult, Unnamed> {
+        let peers = self.peers().filter(|_| fallback != Fallback::None);
+        let (Some(peers), Ok(reference)) = (peers, Reference::parse(&request.reference)) else {
+            return Err(Unnamed::default());
+        };
+        let named = origins::resolve(&*peers, &reference).await?;
         let pulled = self
             .complete_from(
                 &*peers,
@@ -140,19 +138,17 @@ impl Images {
                 Some(&named),
             )
             .await;
-        pulled.unwrap_or_else(|error| {
+        let pulled = pulled.unwrap_or_else(|error| {
             tracing::warn!(image = request.reference, %error, "image transfer from other nodes failed");
             None
-        })
+        });
+        pulled.ok_or_else(Unnamed::default)
     }
 
-    /// Describes an image that only other nodes have, by its name.
+    /// Describes an image that a manager has, by its name.
     pub async fn look_at_peers(&self, text: &str) -> Option<ImageDescriptor> {
-        let peers = self.peers()?;
-        let reference = Reference::parse(text)
-            .ok()
-            .filter(|reference| reference.digest.is_none())?;
-        let digest = peers.named(&reference.tagged()).await?.digest;
+        let (peers, reference) = (self.peers()?, Reference::parse(text).ok()?);
+        let digest = origins::resolve(&*peers, &reference).await.ok()?.digest;
         let (bytes, _) = document(&*peers, &digest).await.ok()??;
         if let Some(list) = super::lists::describe(digest.clone(), &bytes) {
             return Some(list);
@@ -254,10 +250,8 @@ impl Images {
         };
         self.publish(area, vec![image]).await?;
         let from = named.map_or(sender, |named| named.from.clone());
-        let name = reference
-            .zip(named)
-            .map(|(it, named)| (it.tagged(), named.is_of_manager));
-        let names = name.iter().map(|(name, _)| name.clone()).collect();
+        let name = named.and(reference).map(Reference::tagged);
+        let names = Vec::from_iter(name.clone());
         let id = digest.clone();
         self.keep(move |index| index.set_origin(&id, from, name))
             .await?;

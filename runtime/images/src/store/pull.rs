@@ -180,16 +180,20 @@ impl Images {
         request: &PullRequest,
         sink: &Sink,
     ) -> wsw_api::Result<PullResult> {
-        let error = match Box::pin(self.pull(request, sink)).await {
+        let mut error = match Box::pin(self.pull(request, sink)).await {
             Ok(pulled) => return Ok(pulled),
             Err(error) => error,
         };
         let copied = match self.pull_from_slow_peers(request).await {
-            None => Box::pin(self.pull_from_peers_by_name(request, Fallback::AnyNode)).await,
-            by_digest => by_digest,
+            None => Box::pin(self.pull_from_peers_by_name(request, Fallback::Managers)).await,
+            Some(by_digest) => Ok(by_digest),
         };
-        let Some(copied) = copied else {
-            return Err(error);
+        let copied = match copied {
+            Ok(copied) => copied,
+            Err(unnamed) => {
+                unnamed.explain(&mut error.message);
+                return Err(error);
+            }
         };
         PullCounts::count(&self.pull_counts.node);
         let node = self.copied_from(&copied.image).unwrap_or_default();
@@ -229,7 +233,7 @@ impl Images {
 
     /// Pulls the image of a task if it is missing. Tasks that need the same image share one pull.
     pub async fn ensure(&self, request: PullRequest) -> Result<PullResult> {
-        self.ensure_with(request, Fallback::AnyNode).await
+        self.ensure_with(request, Fallback::Managers).await
     }
 
     pub(super) async fn ensure_with(
@@ -258,10 +262,15 @@ impl Images {
                 Err(error) if matches!(copied, Err(Error::Temporary(_))) => {
                     self.pull_from_slow_peers(&request).await.ok_or(error)
                 }
-                Err(error) => self
-                    .pull_from_peers_by_name(&request, fallback)
-                    .await
-                    .ok_or(error),
+                Err(mut error) => {
+                    let copied = self.pull_from_peers_by_name(&request, fallback).await;
+                    copied.map_err(|unnamed| {
+                        if let Error::NotThere(text) | Error::Temporary(text) = &mut error {
+                            unnamed.explain(text);
+                        }
+                        error
+                    })
+                }
                 pulled => return pulled,
             };
             if found.is_ok() {

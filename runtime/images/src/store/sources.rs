@@ -20,8 +20,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::time::SECOND;
 
 impl Images {
-    /// Gets the base image of a build. A build runs its programs and gives them secrets, so a worker
-    /// never decides what the name means; with `registry_only` no other node does.
+    /// Gets the base image of a build. With `registry_only` no manager decides what the name means.
     pub async fn pull_base(
         &self,
         request: PullRequest,

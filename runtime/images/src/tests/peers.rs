@@ -27,6 +27,8 @@ enum Fault {
     Down,
     /// Returns an error for this many requests, and then works.
     Slow(u64),
+    /// Is no manager.
+    Worker,
 }
 
 struct Peer {
@@ -75,7 +77,8 @@ impl Peers for Peer {
         let (digest, _) = self.store.images.named(name)?;
         (self.fault != Fault::Down).then(|| PeerName {
             digest,
-            ..PeerName::default()
+            from: self.name.into(),
+            is_of_manager: self.fault != Fault::Worker,
         })
     }
 
@@ -316,6 +319,25 @@ async fn copies_an_image_by_name_without_a_registry() {
             .await
             .is_none()
     );
+}
+
+#[tokio::test]
+async fn takes_a_workers_image_by_digest_only() {
+    let (here, _peer, by_digest) = store_with_peer(Fault::Worker, "theirs").await;
+    let name = by_digest.reference.split('@').next().unwrap();
+    let by_name = PullRequest {
+        reference: name.to_owned(),
+        ..PullRequest::default()
+    };
+    let (images, sink) = (&here.images, Sink::default());
+    let of_task = images.ensure(by_name.clone()).await.unwrap_err();
+    let of_run = images.pull_or_copy(&by_name, &sink).await.unwrap_err();
+    for error in [of_task.to_string(), of_run.message] {
+        assert!(error.ends_with(&by_digest.reference), "{error}");
+    }
+    assert!(images.look_at_peers(name).await.is_none() && images.list().is_empty());
+    images.ensure(by_digest.clone()).await.unwrap();
+    assert!(images.resolve(name).is_err());
 }
 
 #[tokio::test]

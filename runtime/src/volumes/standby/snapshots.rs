@@ -104,6 +104,9 @@ impl<'a> Snapshots<'a> {
         standby: &Standby,
         writers: (&'a dyn Writers, &'a Handle),
     ) -> io::Result<Self> {
+        for name in &standby.volumes {
+            volumes.checked_data(name)?;
+        }
         let directory = volumes.directory.join(directory_name(standby.id));
         fs::DirBuilder::new()
             .mode(0o700)

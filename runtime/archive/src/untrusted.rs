@@ -1,0 +1,219 @@
+//! What a user, a task or a worker could have written never decides what a name means.
+//!
+//! The name of a file is resolved by the kernel below a [`Root`](crate::Root), or is one [`Child`](crate::Child). Where
+//! another program writes the files, their [`Listing`] is checked first. Whatever else comes from another node is
+//! found by its digest, and only a manager says which digest a name has (`images`, `store/origins.rs`).
+//!
+//! | a node reads | written by | through |
+//! |---|---|---|
+//! | snapshots of volumes and of the swarm | whoever has the repository's password | `Listing`, then `Root` |
+//! | imports, moves, standbys | users, the home | `mirror`: `Root` and `Child`, below a new `_data` |
+//! | a volume's `_data` | a restore of version 0.4.0 or earlier | [`check_directory`] |
+//! | a volume's files, subpaths, `docker cp` | tasks, users | `Root` |
+//! | image layers | anybody | the digests of blob and content, then `Root` and `Child` |
+//! | build contexts, results and exports of builds | users, build steps | `Root` |
+//! | checkouts of sources | whoever can push | a confined process; `Root` for builds |
+//! | logs, exit reports, compiled code, `/etc/hostname` | shims, the compiler, tasks | no link, no pipe, a limit, as in [`read_bounded`](crate::files::read_bounded) |
+//! | names of images, digests of compiled code | other nodes | managers only |
+//! | statuses, reports about volumes | workers | only for that worker's tasks and claims (`planner`) |
+//!
+//! `volume.json` is always written by the node itself. Owners, set-user-ID bits, devices and extended attributes
+//! are kept, because a container can make them too: only root passes `volumes/`, control groups and `nodev` close
+//! the devices, and the node opens nothing but directories and regular files.
+
+use crate::path;
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::path::Path;
+
+/// Names that a listing remembers at a time, which are mostly those of one directory. Each takes 16 bytes.
+const MAX_NAMES: usize = 10_000_000;
+/// Directories within each other. No system call takes the path of more.
+const MAX_DEPTH: usize = 2_048;
+
+/// Refuses a symbolic link in place of a directory whose parent only the daemon writes to. It does not wait for a
+/// file system that is mounted there.
+pub fn check_directory(directory: &Path) -> io::Result<()> {
+    match std::fs::read_link(directory) {
+        Ok(_) => Err(io::Error::other(format!(
+            "{} is a symbolic link; replace it by a directory",
+            directory.display()
+        ))),
+        // The caller deals with a missing one.
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::InvalidInput | io::ErrorKind::NotFound
+            ) =>
+        {
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Type of a file in a [`Listing`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Kind {
+    Directory,
+    File,
+    Symlink,
+    /// A device, pipe or socket.
+    Special,
+}
+
+/// The files that another program is about to write by their paths, each directory before its content.
+///
+/// It accepts one tree in which each path is one file, so that no path leads through a symbolic link, and no mode
+/// or owner is set through one.
+#[derive(Debug)]
+pub struct Listing {
+    top: &'static str,
+    allows_all_kinds: bool,
+    /// The directories that lead to the last file, with the hashes of the paths in each.
+    open: Vec<(String, HashMap<u64, Kind>)>,
+    /// Paths that are not UTF-8. Several may look the same, so only their kinds have to agree.
+    garbled: HashMap<u64, Kind>,
+    remembered: usize,
+    hasher: RandomState,
+}
+
+impl Listing {
+    /// Expects nothing but the directory `top`, with any files in it.
+    pub fn of(top: &'static str) -> Self {
+        Self {
+            top,
+            allows_all_kinds: true,
+            open: vec![(String::new(), HashMap::new())],
+            garbled: HashMap::new(),
+            remembered: 0,
+            hasher: RandomState::new(),
+        }
+    }
+
+    /// Expects only directories and regular files, so that further trees can be written over this one.
+    #[must_use]
+    pub fn of_plain_files(mut self) -> Self {
+        self.allows_all_kinds = false;
+        self
+    }
+
+    /// Checks the next file. `path` is absolute, and `name` is its name as it is stored.
+    pub fn add(&mut self, path: &str, name: &str, kind: Kind) -> Result<(), String> {
+        let refusal = |why: &str| Err(format!("{path:?} {why}"));
+        let (parent, last) = path.rsplit_once('/').unwrap_or(("", ""));
+        if last != name || matches!(name, "" | "." | "..") || path::clean(path) != path {
+            return refusal("has an invalid name");
+        }
+        if parent.is_empty() && (name != self.top || kind != Kind::Directory) {
+            return refusal(&format!("is not the directory {}", self.top));
+        }
+        if !self.allows_all_kinds && !matches!(kind, Kind::Directory | Kind::File) {
+            return refusal("is neither a directory nor a regular file");
+        }
+
+        while let Some((_, names)) = self.open.pop_if(|(directory, _)| directory != parent) {
+            self.remembered -= names.len();
+        }
+        let Some((_, siblings)) = self.open.last_mut() else {
+            return refusal("is not in a directory");
+        };
+        let is_garbled = path.contains(char::REPLACEMENT_CHARACTER);
+        let known = if is_garbled {
+            &mut self.garbled
+        } else {
+            siblings
+        };
+        match known.insert(self.hasher.hash_one(path), kind) {
+            None => self.remembered += 1,
+            Some(earlier) if is_garbled && earlier == kind => {}
+            Some(_) => return refusal("is there twice"),
+        }
+
+        if kind == Kind::Directory {
+            self.open.push((path.to_owned(), HashMap::new()));
+        }
+        match self.remembered > MAX_NAMES || self.open.len() > MAX_DEPTH {
+            true => refusal("is in a directory that is too large or too deep"),
+            false => Ok(()),
+        }
+    }
+
+    /// Checks the end of the list.
+    pub fn finish(&self) -> Result<(), String> {
+        match self.remembered {
+            0 => Err(format!("it lacks the directory {}", self.top)),
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is a path behind the letter of its kind.
+    fn check(mut listing: Listing, files: &str) -> Result<(), String> {
+        for word in files.split_whitespace() {
+            let (letter, path) = word.split_at(1);
+            let kind = match letter {
+                "d" => Kind::Directory,
+                "f" => Kind::File,
+                "l" => Kind::Symlink,
+                _ => Kind::Special,
+            };
+            listing.add(path, path.rsplit('/').next().unwrap(), kind)?;
+        }
+        listing.finish()
+    }
+
+    #[test]
+    fn accepts_a_tree_with_all_kinds_of_files() {
+        for files in [
+            "d/top",
+            "d/top d/top/a l/top/a/x s/top/a/y d/top/b f/top/b/x l/top/x",
+            "d/top d/top/\u{fffd} f/top/\u{fffd}/a d/top/\u{fffd} f/top/\u{fffd}/a",
+        ] {
+            assert_eq!(check(Listing::of("top"), files), Ok(()), "{files}");
+        }
+    }
+
+    #[test]
+    fn refuses_what_could_lead_out_of_the_tree() {
+        for (files, wanted) in [
+            ("", "lacks the directory"),
+            ("l/top", "is not the directory"),
+            ("f/top", "is not the directory"),
+            ("d/top f/volume.json", "is not the directory"),
+            ("d/top d/top", "twice"),
+            ("d/top l/top/a f/top/a", "twice"),
+            ("d/top d/top/a f/top/a/b f/top/c l/top/a", "twice"),
+            ("d/top l/top/a f/top/a/b", "not in a directory"),
+            ("d/top d/top/..", "invalid name"),
+            (
+                "d/top d/top/\u{fffd} l/top/\u{fffd}/a d/top/\u{fffd} f/top/\u{fffd}/a",
+                "twice",
+            ),
+        ] {
+            let refusal = check(Listing::of("top"), files).unwrap_err();
+            assert!(refusal.contains(wanted), "{files}: {refusal}");
+        }
+        assert!(
+            Listing::of("top")
+                .add("/top", "x/../top", Kind::Directory)
+                .is_err()
+        );
+        assert!(check(Listing::of("top").of_plain_files(), "d/top l/top/a").is_err());
+    }
+
+    #[test]
+    fn a_link_is_no_directory() {
+        let dir = tempfile::tempdir().unwrap();
+        let link = dir.path().join("link");
+        check_directory(dir.path()).unwrap();
+        check_directory(&link).unwrap();
+        std::os::unix::fs::symlink(".", &link).unwrap();
+        assert!(check_directory(&link).is_err());
+    }
+}
