@@ -278,6 +278,10 @@ pub enum Write {
     PromoteVolume {
         name: String,
     },
+    /// Ends suspensions of a restore. A name is `KIND:NAME`, `KIND:*` or `*`.
+    Confirm {
+        names: Vec<String>,
+    },
 }
 
 /// Direction of an update.

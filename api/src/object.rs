@@ -5,7 +5,7 @@
 //! compare it.
 
 use crate::generic::GenericResource;
-use crate::id::{ClusterId, NodeId, ServiceId};
+use crate::id::{ClusterId, NodeId, ServiceId, UserId};
 pub use crate::meta::Meta;
 use crate::network::NetworkAddress;
 use crate::spec::{
@@ -16,7 +16,7 @@ use crate::time::Time;
 use crate::trust::{Issuer, JoinTokens, RootRotation};
 use crate::unlock::UnlockKey;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The cluster itself: one per store.
@@ -47,6 +47,29 @@ pub struct Cluster {
     /// The root being rotated to, while nodes get their certificates.
     #[serde(default)]
     pub rotation: Option<Box<RootRotation>>,
+    /// From the level of [`Feature::Suspensions`](crate::feature::Feature::Suspensions) on.
+    #[serde(default, skip_serializing_if = "Suspensions::is_empty")]
+    pub suspended: Suspensions,
+}
+
+/// What a restore has brought back and no administrator has confirmed yet. It may have been removed since.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Suspensions {
+    pub users: BTreeSet<UserId>,
+    pub nodes: BTreeSet<NodeId>,
+    /// Stacks whose grants no user and no source may use.
+    pub stacks: BTreeSet<String>,
+    /// Those of them whose sources the restore has paused.
+    pub sources: BTreeSet<String>,
+    /// True until the unlock key of the backup is replaced.
+    pub has_old_unlock_key: bool,
+}
+
+impl Suspensions {
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A node: its operator's settings, its own description, and its status as the leader sees it.

@@ -38,6 +38,8 @@ pub enum Object {
     Address,
     /// The standby of a volume.
     Standby,
+    /// The last restore of the swarm.
+    Restore,
 }
 
 impl Object {
@@ -60,6 +62,7 @@ impl Object {
             Self::Image => "image",
             Self::Address => "address",
             Self::Standby => "standby",
+            Self::Restore => "restore",
         }
     }
 
@@ -147,6 +150,7 @@ kinds! {
     DiskFull "disk full" "a disk of {} is nearly full",
     NodeWarning "node warning" "node {} reports a problem",
     ReceiverFailing "receiver failing" "messages to {} fail",
+    Suspended "suspended" "the restored swarm waits for an administrator",
 }
 
 impl Kind {

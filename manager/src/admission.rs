@@ -17,6 +17,7 @@ use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_net::{Error, Gate, Peer, Protocol};
 use wsw_planner::dispatcher::REMOVED;
 use wsw_planner::store::Store;
+use wsw_planner::suspensions::NODE_IS_SUSPENDED;
 
 /// Tolerance for comparing certificates, which have seconds, with the state, which has nanoseconds.
 const ROUNDED: Nanos = SECOND;
@@ -108,6 +109,15 @@ impl OwnState<'_> {
         }
         if store.cluster().is_none() {
             return Err(Error::Busy("this manager's state is not loaded yet".into()));
+        }
+        // These are refused after their first frame: the leader notes that a worker lives, and an old manager
+        // learns that it is superseded.
+        let is_refused_later = matches!(
+            protocol,
+            Protocol::Session | Protocol::Spare | Protocol::Raft
+        );
+        if store.is_node_suspended(&claims.node) && !is_refused_later {
+            return Err(Error::Refused(NODE_IS_SUSPENDED.into()));
         }
         match store.node(&claims.node) {
             Some(known) if protocol == Protocol::Logs && known.manager.is_none() => Err(
@@ -265,6 +275,7 @@ mod tests {
             issuer: Issuer::default(),
             cross_signed: None,
             rotation: None,
+            suspended: wsw_api::object::Suspensions::default(),
         }));
         let changes = [cluster]
             .into_iter()

@@ -147,6 +147,7 @@ impl Backup {
                 restored.apply(store.index() + 1, &entry);
                 entry.changes.extend(recovery.changes(&restored, node));
             }
+            crate::restored::suspend(&mut entry, store, node, config)?;
             Ok(entry)
         };
         let directory = config.data_root.join(RAFT);

@@ -5,12 +5,14 @@
 //! managers from Raft.
 //! Invariants: services, tasks, nodes, networks, tokens and the root stay the same. The other
 //! managers remain nodes with their role, but outside Raft, until they are removed or join again.
+//! In a copy of a data root it is a restore, which [suspends](crate::restored) what may have been withdrawn.
 
 use crate::config::Config;
 use crate::errors::internal;
 use crate::identity::Identity;
 use crate::manager::Manager;
 use crate::raft::force_new_cluster;
+use crate::restored;
 use crate::start::RAFT;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use std::io;
@@ -49,16 +51,15 @@ impl Manager {
             .map_err(internal)?
             .ok_or_else(|| Error::internal("this node has no identity"))?;
         let (node, addr) = (identity.node, config.advertise_addr.to_string());
+        let own = config.clone();
         let make = move || {
             let first = |store: &Store, raft_id| {
-                first_entry(
-                    store,
-                    node,
-                    ManagerStatus {
-                        raft_id,
-                        addr: addr.clone(),
-                    },
-                )
+                let addr = addr.clone();
+                let mut entry = first_entry(store, node, ManagerStatus { raft_id, addr })?;
+                if restored::is_copy(&root)? {
+                    restored::suspend(&mut entry, store, node, &own)?;
+                }
+                Ok(entry)
             };
             force_new_cluster::make(&root.join(RAFT), &identity.data_key, &addr, first)
         };

@@ -63,6 +63,7 @@ pub fn entry(
         issuer: root.issuer().map_err(io::Error::other)?,
         cross_signed: None,
         rotation: None,
+        suspended: wsw_api::object::Suspensions::default(),
     };
     let mut description = config.description.clone();
     description.hostname.clone_from(&config.hostname);

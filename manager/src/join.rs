@@ -23,6 +23,7 @@ use wsw_api::{Error, Result, worker_only};
 use wsw_net::Peer;
 use wsw_planner::Store;
 use wsw_planner::dispatcher::REMOVED;
+use wsw_planner::suspensions::NODE_IS_SUSPENDED;
 
 const WRONG_REQUEST: &str =
     "the certificate request cannot be used: it is damaged, or not for an ECDSA P-256 key";
@@ -97,6 +98,9 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let key = Request::read(&request.csr).map_err(|_| Error::invalid(WRONG_REQUEST))?;
         if store.node(&node).is_none() {
             return Err(Error::forbidden(REMOVED));
+        }
+        if store.is_node_suspended(&node) {
+            return Err(Error::forbidden(NODE_IS_SUSPENDED));
         }
         let role = managers::role(&store, &node);
         let certificate = self

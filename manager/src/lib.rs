@@ -43,6 +43,7 @@ mod metrics;
 mod own_addr;
 mod peers;
 pub mod raft;
+mod restored;
 mod serve;
 mod start;
 mod supervisor;

@@ -36,6 +36,7 @@ use wsw_api::id::NodeId;
 use wsw_net::{
     Close, Connection, Error, FrameReceiver, FrameSender, Handler, RecvStream, SendStream,
 };
+use wsw_planner::suspensions::NODE_IS_SUSPENDED;
 
 /// Longest wait for the first frame, which is sent together with its stream.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
@@ -83,7 +84,13 @@ impl Peers {
         let mut sender = FrameSender::<Hello>::new(send, MAX_REPLY);
         sender.send(&own).await?;
         sender.finish().await?;
-        met.map_err(Error::Refused)
+        met.map_err(Error::Refused)?;
+        match connection.peer() {
+            Some(peer) if self.0.store().is_node_suspended(&peer.node) => {
+                Err(Error::Refused(NODE_IS_SUSPENDED.into()))
+            }
+            _ => Ok(()),
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use crate::raft::node::{self, RaftConfig};
 use crate::raft::transport::Transport;
 use crate::raft::types::{RaftId, Types};
 use crate::supervisor::{CurrentRaft, RaftRuntime, Start, StartOutcome, Supervisor, raft_threads};
-use crate::{comparison, enroll, files, health, init};
+use crate::{comparison, enroll, files, health, init, restored};
 use openraft::type_config::TypeConfigExt;
 use openraft::type_config::async_runtime::AsyncRuntime;
 use parking_lot::Mutex;
@@ -188,6 +188,7 @@ impl Manager {
                 identity::DIRECTORY
             )));
         };
+        let is_copy = restored::note_copy(root, &identity);
         let (manager, started) =
             Self::start(&config, &identity, raft_id, Start::Existing, Vec::new())
                 .await
@@ -201,6 +202,9 @@ impl Manager {
         if let Err(reason) = check_manager(&manager.store(), known) {
             manager.shutdown().await;
             return Err(Error::unavailable(reason));
+        }
+        if !is_copy && manager.store().managers().count() > 1 {
+            restored::forget_copy(root);
         }
         Ok(Some(manager))
     }

@@ -171,6 +171,7 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("run", "--watch"),
     ("container run", "--watch"),
     ("swarm", "backup"),
+    ("swarm", "confirm"),
     ("swarm", "restore"),
     ("swarm init", "--offline"),
     ("swarm update", "--offline"),

@@ -1,6 +1,8 @@
 //! The cluster (`swarm.Swarm`), and the bodies of init, join, update and unlock.
 
-use super::{Driver, Map, Unserved, Version, answers, model, node::TlsInfo, schema::Duration};
+use super::{
+    Driver, Map, Unserved, Version, answers, model, node::TlsInfo, schema::Duration, whole,
+};
 
 /// Header of `POST /wsw/swarm/restore` with the unlock key of the backup.
 pub const UNLOCK_KEY_HEADER: &str = "wsw-unlock-key";
@@ -65,6 +67,8 @@ model! {
     }
     /// `POST /swarm/unlock`.
     UnlockRequest { key: String = "UnlockKey" }
+    /// `POST /wsw/swarm/confirm`. A name is `KIND:NAME`, `KIND:*` or `*`.
+    ConfirmRequest { names: Vec<String> = "Names" }
 }
 
 answers! {
@@ -88,4 +92,11 @@ answers! {
     JoinTokens { worker: String = "Worker", manager: String = "Manager" }
     /// `GET /swarm/unlockkey`.
     UnlockKey { key: String = "UnlockKey" }
+}
+
+whole! {
+    /// `GET /wsw/swarm/suspended`.
+    SuspendedList { items: Vec<Suspended> = "Items", has_old_unlock_key: bool = "HasOldUnlockKey" }
+    /// A user, node or stack that a restore has suspended, as `KIND:NAME`, and what it would get back.
+    Suspended { name: String = "Name", rights: String = "Rights" }
 }

@@ -3,7 +3,7 @@
 use http::Method;
 use wsw_engine_types::swarm::UNLOCK_KEY_HEADER;
 
-use super::{flags, recover, repository, unlock};
+use super::{confirm, flags, recover, repository, unlock};
 use crate::{
     Session,
     args::Matches,
@@ -11,6 +11,8 @@ use crate::{
     errors::{Error, os_text},
     output, upload,
 };
+
+pub(super) const NEW_TOKENS: &str = "The join tokens are new; wsw swarm join-token prints them.";
 
 fn file(matches: &Matches) -> &str {
     matches.args.first().map(String::as_str).unwrap_or_default()
@@ -63,6 +65,8 @@ pub async fn restore(session: Session, matches: Matches) -> Result<(), Error> {
         }
         sent => sent?,
     }
+    output::warn(NEW_TOKENS);
+    confirm::after_restore(&session).await?;
     output::line("Swarm restored: this node is now its only manager.")
 }
 

@@ -23,6 +23,15 @@ pub const SWARM: &[Command] = &[
     )
     .flags(&[flags::CA, flags::CA_SPEC])
     .needs(Part::Manager),
+    Command::leaf(
+        "confirm",
+        "[OPTIONS] [KIND:NAME...]",
+        "List the nodes, stacks and users that a restore has suspended, or give them their rights back",
+        Arity::AtLeast(0),
+        go!(super::confirm),
+    )
+    .flags(&[super::confirm::FLAGS])
+    .needs(Part::Manager),
     INIT.needs(Part::Manager),
     Command::leaf(
         "join",

@@ -3,7 +3,7 @@
 use serde_json::Value;
 use wsw_engine_types::swarm::{InitRequest, SwarmSpec};
 
-use super::{flags, token, unlock};
+use super::{confirm, flags, token, unlock};
 use crate::{
     Session,
     args::{Matches, values},
@@ -23,6 +23,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     output::line(
         "To add a manager to this swarm, run 'wsw swarm join-token manager' and follow the instructions.",
     )?;
+    if matches.on("force-new-cluster") {
+        confirm::after_restore(&session).await?;
+    }
     if matches.on("autolock") {
         unlock::print_command(&unlock::fetch_key(&session).await?)?;
     }

@@ -4,6 +4,7 @@ mod access;
 mod backup;
 mod ca;
 pub mod commands;
+mod confirm;
 mod external_ca;
 pub mod flags;
 mod init;
@@ -17,6 +18,7 @@ mod update;
 
 pub use backup::{backup, restore};
 pub use ca::run as ca;
+pub use confirm::run as confirm;
 pub use init::run as init;
 #[cfg(target_os = "linux")]
 pub use init::{create, request as init_request};

@@ -2,7 +2,7 @@
 //!
 //! Invariant: each step does only what is left, so the command can be given again.
 
-use super::{repository, unlock};
+use super::{backup, confirm, repository, unlock};
 use crate::{
     Session, alert,
     args::Matches,
@@ -73,6 +73,9 @@ pub(super) async fn run(
         answer => answer,
     };
     image::progress::show(answer?, false).await?;
+    output::warn(backup::NEW_TOKENS);
+    // Before the volumes, because a surviving node keeps their services waiting until it is confirmed.
+    confirm::after_restore(session).await?;
     let volumes: Vec<ClusterVolume> = session.client.get("/wsw/volumes", &[]).await?;
     let lost = volumes.iter().filter(|it| it.is_lost);
     let restores = stream::iter(lost).map(|it| volume::recover(session, it));

@@ -56,6 +56,7 @@ pub mod standbys;
 pub mod store;
 pub mod strays;
 mod subnets;
+pub mod suspensions;
 pub mod trust;
 pub mod volumes;
 

@@ -84,6 +84,7 @@ fn cluster() -> Cluster {
         issuer: Issuer::default(),
         cross_signed: None,
         rotation: None,
+        suspended: wsw_api::object::Suspensions::default(),
     }
 }
 

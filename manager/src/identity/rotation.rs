@@ -273,6 +273,7 @@ mod tests {
             issuer: root.issuer().unwrap(),
             cross_signed: None,
             rotation: None,
+            suspended: wsw_api::object::Suspensions::default(),
         }
     }
 

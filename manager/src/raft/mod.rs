@@ -30,7 +30,7 @@ pub mod machine;
 pub mod network;
 pub mod node;
 mod ordered;
-mod origin;
+pub(crate) mod origin;
 mod record;
 pub mod reversion;
 pub mod runtime;

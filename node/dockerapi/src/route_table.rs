@@ -9,8 +9,8 @@ use crate::routes::{
     archive, attach, audit, build, build_cache, buildkit, cluster_volumes, connect, connections,
     containers, control, create, delivery, diagnosis, disk_usage, events, exec, gateway, grants,
     images, keyvalue, layers, login, logs, monitoring, networks, nodes, overview, payloads,
-    picture, plugins, problems, releases, remove, services, sources, stats, swarm, system, tasks,
-    top, transfers, usage, users, volume_transfers, volumes, wait,
+    picture, plugins, problems, releases, remove, services, sources, stats, suspensions, swarm,
+    system, tasks, top, transfers, usage, users, volume_transfers, volumes, wait,
 };
 use crate::rule::{Rule, Scope};
 use futures_util::future::BoxFuture;
@@ -197,6 +197,8 @@ static MANAGER_ROUTES: &[Route] = table! { Manager:
     POST "/wsw/swarm/backups" (Admin, "swarm backup") => swarm::back_up;
     POST "/wsw/swarm/recover" (Admin, "swarm restore") => swarm::recover;
     POST "/wsw/swarm/restore" (Admin, "swarm restore") => swarm::restore;
+    GET "/wsw/swarm/suspended" (Admin) => suspensions::list;
+    POST "/wsw/swarm/confirm" (Admin in Body, "swarm confirm") => suspensions::confirm;
     GET "/wsw/volumes" (View in Filtered) => cluster_volumes::list;
     POST "/wsw/volumes/{}/claim" (Deploy in Volume, "volume claim") => cluster_volumes::claim;
     POST "/wsw/volumes/{}/move" (Deploy in Volume, "volume move") => cluster_volumes::move_to;

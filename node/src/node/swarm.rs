@@ -292,6 +292,6 @@ async fn find_managers(member: &Member, request: &JoinSwarm) -> wsw_api::Result<
         return Ok(());
     }
     Err(Error::unavailable(format!(
-        "{ALREADY} No manager of its own swarm takes it at the address that was given."
+        "{ALREADY} No manager of its own swarm takes it at the address that was given. After a restore, run wsw swarm confirm on the manager first."
     )))
 }

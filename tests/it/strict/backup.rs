@@ -81,6 +81,14 @@ fn restore(autolock: bool) {
         ))
         .ok();
 
+    // A copy of a data root is a backup like any other.
+    assert_ne!(
+        restored.line("swarm join-token -q worker").ok().trim(),
+        token
+    );
+    restored.problem("swarm", "suspended");
+    restored.line("swarm confirm --all").ok();
+
     // The worker first finishes its round over the managers that are gone, which may take longer than
     // the command waits. Without this reason for an error, it has a session.
     until("the worker to find its manager", || {

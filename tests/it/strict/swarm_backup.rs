@@ -1,7 +1,7 @@
 //! `swarm backup` while the daemon runs, and `swarm restore` on another node.
 
 use crate::harness::{
-    Cluster, Managers, Node, Recorder, WSW, Workload, guest, run_with_input, until,
+    Cluster, Managers, Node, Recorder, WSW, Workload, guest, run_with_input, until, until_value,
 };
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -23,7 +23,11 @@ fn workers_keep_their_tasks_when_the_manager_is_restored() {
     cluster.load_everywhere("tick", &guest("tick"));
     cluster.create_ticking(&["--constraint", "node.role==worker"]);
     let running = cluster.manager.wait_running("ticking", 1);
-    let file = back_up(&cluster.manager);
+    cluster.manager.serve_users();
+    cluster.manager.line("stack grant shop --port 8100").ok();
+    let ana = cluster.manager.user("ana --role deploy --stack shop");
+    let tokens = || ["worker", "manager"].map(|role| cluster.token(role));
+    let (file, old_tokens) = (back_up(&cluster.manager), tokens());
     let mode = std::fs::metadata(&file).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     let refused = cluster.workers[0].line("swarm backup other").failed();
@@ -36,8 +40,34 @@ fn workers_keep_their_tasks_when_the_manager_is_restored() {
         .line("service create -q -d --name later --replicas 0 tick:latest")
         .ok();
     manager.line("swarm leave --force").ok();
-    manager.wsw(&["swarm", "restore", &file]).ok();
+    let restored = manager.wsw(&["swarm", "restore", &file]);
+    assert!(
+        restored.code == 0 && restored.err.contains("--port 8100"),
+        "{restored}"
+    );
     assert_eq!(manager.id(), id);
+
+    // Any of these may have been withdrawn since the backup.
+    assert!(tokens().iter().all(|token| !old_tokens.contains(token)));
+    let has = |wanted: &'static str| move |text: &String| text.contains(wanted);
+    until_value(
+        "the user's refusal",
+        || ana.wsw("secret ls").err,
+        has("confirm user:ana"),
+    );
+    until_value(
+        "the worker's refusal",
+        || cluster.workers[0].log(),
+        has("is suspended"),
+    );
+    manager.line("swarm confirm user:ana").ok();
+    assert!(ana.wsw("secret ls").failed().contains("confirm stack:shop"));
+    assert_eq!(
+        manager.line("swarm confirm --all").ok(),
+        "Nothing is suspended.\n"
+    );
+    ana.wsw("secret ls").ok();
+
     assert_eq!(
         manager.line("service ls --format {{.Name}}").ok(),
         "ticking\n"
@@ -86,7 +116,13 @@ fn locked_backup_needs_its_key() {
     assert_eq!([restore(&other), restore("no key")], [1, 1]);
     assert!(!is_in_a_swarm(&restored));
     assert_eq!(restore(&key), 0);
-    assert_eq!(restored.line("swarm unlock-key -q").ok(), key);
+    assert_ne!(restored.line("swarm unlock-key -q").ok(), key);
+    assert!(
+        restored
+            .problems()
+            .iter()
+            .all(|it| it["Kind"] != "suspended")
+    );
 }
 
 #[test]

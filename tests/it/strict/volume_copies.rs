@@ -94,6 +94,7 @@ mod long {
         manager
             .line(&format!("swarm restore {}", file.display()))
             .ok();
+        manager.line("swarm confirm --all").ok();
         let list = || {
             manager
                 .line("volume ls --cluster --format {{.Status}}")

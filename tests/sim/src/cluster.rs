@@ -311,6 +311,7 @@ fn first_entry(common: &Common, host: &Host, raft_id: u64) -> Entry {
         issuer: issuer.clone(),
         cross_signed: None,
         rotation: None,
+        suspended: wsw_api::object::Suspensions::default(),
     };
     let node = Node {
         id: host.node,

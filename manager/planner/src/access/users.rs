@@ -134,6 +134,7 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         | Write::ChangeGrants { .. }
         | Write::RemoveGrants { .. }
         | Write::SetFollowed { .. }
+        | Write::Confirm { .. }
         | Write::EndAddressMove { .. }
         | Write::SetAccess(_) => needs(Role::Admin),
     }

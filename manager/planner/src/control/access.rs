@@ -35,6 +35,7 @@ pub(super) fn check_write(view: &Store, id: &UserId, write: &Write) -> Result<()
     let user = view
         .user(id)
         .ok_or_else(|| Error::unauthenticated("this user was removed"))?;
+    view.check_not_suspended(user)?;
     access::authorize(view, user, write)?;
     if let Write::MoveVolume { name, .. } | Write::PromoteVolume { name } = write {
         let claim = view.volume_claim(name).into_iter();

@@ -75,6 +75,7 @@ pub(super) fn update(
     if spec.autolock && cluster.unlock_key.is_none() {
         return Err(Error::internal("autolock was asked for without a key"));
     }
+    cluster.suspended.has_old_unlock_key &= cluster.unlock_key == old.unlock_key;
     match root {
         RootChange::Keep => {}
         RootChange::Begin(rotation) => cluster.rotation = Some(rotation.clone()),

@@ -106,6 +106,22 @@ pub(super) fn handle(
     Ok(set(stack, Some(source)))
 }
 
+/// Pauses a source for a restore, or resumes it.
+pub(crate) fn pause_source(view: &Store, source: &Source, is_paused: bool) -> Change {
+    let mut new = Source {
+        is_paused,
+        version: source.version + 1,
+        baseline: view.baseline(source),
+        ..source.clone()
+    };
+    end(
+        view,
+        &mut new,
+        Outcome::Postponed("the swarm was restored".into()),
+    );
+    Change::SetSource(source.stack.clone(), Some(Arc::new(new)))
+}
+
 fn set(stack: &str, source: Option<Source>) -> Decision {
     Decision {
         guards: Vec::new(),

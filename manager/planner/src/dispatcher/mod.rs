@@ -64,6 +64,8 @@ pub const REMOVED: &str = "the node was removed from the cluster";
 /// A daemon restarts within two seconds; one that was stopped for good sends the same goodbye, and
 /// its tasks should run elsewhere within ten.
 const RESTART_GRACE_PERIOD: Nanos = 8 * SECOND;
+/// Time in which a suspended node asks for a session again. It dials the lost managers in between.
+const SUSPENDED_GRACE_PERIOD: Nanos = 30 * SECOND;
 /// Number of nodes that return to a new leader within the usual time, and the time that each further
 /// one adds. A manager needs about a millisecond for a handshake, but thousands of nodes that compete
 /// for it repeat theirs many times.
@@ -210,7 +212,7 @@ impl Sessions {
         changes
     }
 
-    /// Handles a worker's first frame. Refuses a node that is not in the cluster.
+    /// Handles a worker's first frame. Refuses a node that is not in the cluster, or is suspended.
     #[allow(clippy::too_many_arguments)] // Each is a part of the one event; a struct would only name it twice.
     pub fn hello(
         &mut self,
@@ -227,6 +229,14 @@ impl Sessions {
                 "node {node} is not part of this cluster"
             )));
         };
+        if view.is_node_suspended(&node) {
+            // It lives, so its tasks are not replaced while an administrator decides.
+            if known.status.state != NodeState::Down {
+                let until = now.after(self.patience(view).max(SUSPENDED_GRACE_PERIOD));
+                self.deadlines.set(node, until, Reason::NewLeader);
+            }
+            return Err(Error::forbidden(crate::suspensions::NODE_IS_SUSPENDED));
+        }
         let session = SessionId::from_bytes(mint());
         self.quiet_until = Time(0);
         let replaced = self.end(&node).map(|old| old.id);

@@ -163,7 +163,11 @@ impl NetworkTables {
         let node = row.as_ref().and_then(|row| view.node(&row.node));
         self.put(network, Key::Task(*id), row.map(Row::Task));
         if let Some(node) = node {
-            self.put(network, Key::Node(node.id), peer_row(node).map(Row::Node));
+            self.put(
+                network,
+                Key::Node(node.id),
+                peer_row(view, node).map(Row::Node),
+            );
         }
     }
 

@@ -83,6 +83,8 @@ pub(super) struct PeerTables {
     public_counts: BTreeMap<NodeId, usize>,
     /// Nodes that need all rows since the last call of [`Self::take_new_hubs`].
     new_hubs: Vec<NodeId>,
+    /// Nodes that have no row because they are suspended.
+    suspended: BTreeSet<NodeId>,
 }
 
 impl PeerTables {
@@ -103,7 +105,9 @@ impl PeerTables {
     /// Updates the rows of a node.
     pub(super) fn node(&mut self, view: &Store, id: &NodeId) {
         let node = view.node(id);
-        let row = node.and_then(|node| peer_row(node));
+        let row = node.and_then(|node| peer_row(view, node));
+        self.suspended
+            .extend(view.is_node_suspended(id).then_some(*id));
         if row.is_none() {
             // Only a row that is in a table gets a tombstone.
             (self.of_hubs.rows).put(*id, self.all.rows.get(id).cloned());
@@ -178,6 +182,14 @@ impl PeerTables {
         (self.of_hubs.rows).put(*node, self.all.rows.get(node).cloned());
     }
 
+    /// Returns the nodes that are no longer suspended.
+    pub(super) fn take_confirmed(&mut self, view: &Store) -> Vec<NodeId> {
+        let confirmed = self
+            .suspended
+            .extract_if(.., |id| !view.is_node_suspended(id));
+        confirmed.collect()
+    }
+
     pub(super) fn take_new_hubs(&mut self) -> Vec<NodeId> {
         std::mem::take(&mut self.new_hubs)
     }
@@ -245,8 +257,11 @@ impl KnownPeers {
 }
 
 /// Address and role of a node. If it announces an unspecified address, the one that it connected
-/// from is used.
-pub(super) fn peer_row(node: &Node) -> Option<PeerNode> {
+/// from is used. A suspended node has no row.
+pub(super) fn peer_row(view: &Store, node: &Node) -> Option<PeerNode> {
+    if view.is_node_suspended(&node.id) {
+        return None;
+    }
     let announced: SocketAddr = node.description.addr.parse().ok()?;
     let seen = announced
         .ip()

@@ -42,6 +42,10 @@ impl Sessions {
             self.follow_offline(view, service);
         }
         if touched.cluster {
+            for node in self.tables.peers.take_confirmed(view) {
+                self.tables.peers.node(view, &node);
+                self.tables.networks.node(view, &node);
+            }
             // A higher feature level brings the scaling rules of existing services into force.
             for service in view.services() {
                 self.tables.service(view, &service.id);

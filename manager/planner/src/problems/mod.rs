@@ -121,7 +121,7 @@ const fn delay(kind: Kind) -> Nanos {
             5 * MINUTE
         }
         // Pulls, migrations and health checks take their time. A backup is tried again after 10 minutes.
-        Kind::Starting | Kind::Waiting | Kind::BackupFailed => 15 * MINUTE,
+        Kind::Starting | Kind::Waiting | Kind::BackupFailed | Kind::Suspended => 15 * MINUTE,
         Kind::NoCertificate => HOUR,
         _ => 2 * MINUTE,
     }
@@ -146,6 +146,7 @@ impl Problems {
         found.extend(volumes::problems(view));
         found.extend(standbys::problems(view));
         found.extend(receivers(view, facts));
+        found.extend(suspended(view));
         found.into_iter().collect()
     }
 
@@ -200,6 +201,30 @@ impl FromIterator<Problem> for Problems {
         }
         list
     }
+}
+
+/// What a restore has left for an administrator to do.
+fn suspended(view: &Store) -> Option<Problem> {
+    let (reason, advice, fix) = match crate::suspensions::list(view).len() {
+        0 if !view.cluster()?.suspended.has_old_unlock_key => return None,
+        0 => (
+            "it has the unlock key of the backup, which may have been replaced since".to_owned(),
+            "Make a new key, and store it",
+            "wsw swarm unlock-key --rotate",
+        ),
+        count => (
+            format!(
+                "nodes, stacks and users may have lost their rights since the backup; suspended: {count}"
+            ),
+            "Remove what was withdrawn, and confirm the rest. For the list",
+            "wsw swarm confirm",
+        ),
+    };
+    let found = Problem {
+        name: "swarm".into(),
+        ..Problem::new(Object::Restore.with(""), Kind::Suspended, reason)
+    };
+    Some(found.fixed_by(advice, fix))
 }
 
 /// Problems of the alerts themselves.

@@ -20,7 +20,7 @@ impl Store {
         self.users.get(id).or_else(|| self.user_of_source(id))
     }
 
-    /// Returns the user of a certificate, unless it is gone or has expired.
+    /// Returns the user of a certificate, unless it is gone, has expired or is suspended.
     pub fn current_user(&self, id: &UserId, now: Time) -> Result<Arc<User>> {
         match self.user(id) {
             None => Err(Error::unauthenticated(
@@ -30,7 +30,7 @@ impl Store {
                 "user {} has expired",
                 user.name
             ))),
-            Some(user) => Ok(user.clone()),
+            Some(user) => self.check_not_suspended(user).map(|()| user.clone()),
         }
     }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use wsw_api::access::{Grant, Kind, Name, User, stack_of};
 use wsw_api::gateway::settings::CONFIG;
 use wsw_api::labels::Labels;
-use wsw_api::object::{Cluster, Service};
+use wsw_api::object::{Cluster, Service, Suspensions};
 use wsw_api::payload::PayloadKind;
 use wsw_api::trust::JoinTokens;
 
@@ -76,6 +76,7 @@ impl Store {
             },
             unlock_key: None,
             rotation: None,
+            suspended: Suspensions::default(),
             ..cluster.clone()
         });
         let mut seen = Self {

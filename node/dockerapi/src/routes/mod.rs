@@ -44,6 +44,7 @@ pub mod services;
 pub mod sources;
 pub mod stats;
 mod stdio;
+pub mod suspensions;
 pub mod swarm;
 pub mod system;
 pub mod tasks;

@@ -72,6 +72,7 @@ impl Fixture {
             issuer: wsw_api::trust::Issuer::default(),
             cross_signed: None,
             rotation: None,
+            suspended: wsw_api::object::Suspensions::default(),
         };
         self.state.lock().swarm = true;
         self.apply(vec![

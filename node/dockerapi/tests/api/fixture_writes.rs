@@ -96,6 +96,7 @@ impl Fixture {
             | Write::RestoreVolume { .. }
             | Write::CancelVolume { .. }
             | Write::PromoteVolume { .. }
+            | Write::Confirm { .. }
             | Write::WriteValues { .. }
             | Write::SetValue { .. }
             | Write::StageRelease { .. }

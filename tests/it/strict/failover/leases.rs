@@ -300,6 +300,7 @@ mod long {
         manager
             .line(&format!("swarm restore {}", file.display()))
             .ok();
+        manager.line("swarm confirm --all").ok();
         counter.cluster.wait_states(&["ready"], 3);
         let problem = manager.problem("data", "volume lost");
         crate::harness::stays("silence", Duration::from_secs(5), || match near.last() {

@@ -390,6 +390,7 @@ fn restore_swarm(it: &mut Operator) {
         WAIT_TIMEOUT,
     )
     .ok();
+    it.type_on(0, "swarm confirm --all", WAIT_TIMEOUT).ok();
 }
 
 /// It lasts until the end of the next command.

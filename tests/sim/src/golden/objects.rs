@@ -398,6 +398,7 @@ pub fn cluster() -> Cluster {
         issuer: issuer(),
         cross_signed: Some("crossed".into()),
         rotation: Some(Box::new(rotation())),
+        suspended: wsw_api::object::Suspensions::default(),
     }
 }
 

@@ -366,5 +366,6 @@ fn cluster() -> Cluster {
         issuer: Default::default(),
         cross_signed: None,
         rotation: None,
+        suspended: wsw_api::object::Suspensions::default(),
     }
 }
