@@ -19,6 +19,7 @@ pub mod cgroup;
 pub mod code;
 pub mod confine;
 pub mod control;
+pub mod credential;
 pub mod defaults;
 pub mod entry;
 pub mod error;

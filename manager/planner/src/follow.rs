@@ -185,9 +185,7 @@ fn question(view: &Store, service: &Service) -> Question {
         is_known: view.followed(&service.id).is_some_and(is_known),
         service: service.id,
         image: service.spec.task.container.image.clone(),
-        auth: view
-            .registry_auth(&service.id)
-            .and_then(|it| it.current.clone()),
+        auth: view.registry_auth(&service.id).and_then(|it| it.current),
     }
 }
 

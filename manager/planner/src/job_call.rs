@@ -69,9 +69,7 @@ impl Call {
             if tasks.any(runs) {
                 return Step::Wait(format!("the last run of the job {job} is still stopping"));
             }
-            let auth = view
-                .registry_auth(&original.id)
-                .and_then(|it| it.current.clone());
+            let auth = view.registry_auth(&original.id).and_then(|it| it.current);
             let write = Write::CreateService { spec };
             return Step::Start(match auth {
                 None => write,

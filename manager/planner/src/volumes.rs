@@ -364,7 +364,7 @@ pub(crate) fn images(view: &Store, volume: &str, all: bool) -> Vec<WantedImage> 
         ((all && names(1)) || tasks.any(|task| (all || task.is_runnable()) && names(task.slot)))
             .then(|| WantedImage {
                 name: mounted.template.spec.container.image.clone(),
-                auth: auth.and_then(|row| row.current.clone()),
+                auth: auth.and_then(|row| row.current),
             })
     });
     wanted.collect()

@@ -183,9 +183,7 @@ async fn export(
 ) -> (BTreeMap<String, String>, BTreeMap<String, String>) {
     let mut wanted = BTreeMap::<String, (_, bool)>::new();
     for service in view.services() {
-        let auth = view
-            .registry_auth(&service.id)
-            .and_then(|it| it.current.as_ref());
+        let auth = view.registry_auth(&service.id).and_then(|it| it.current);
         let runs = view.placed(&service.id).any(|(_, tasks)| tasks.running > 0);
         let previous = service.previous_spec.iter().map(|spec| (spec, false));
         for (spec, is_current) in previous.chain([(&service.spec, true)]) {
@@ -193,13 +191,13 @@ async fn export(
                 // An image with a digest has existed, perhaps on a node that is down. Another name may be
                 // a typing error.
                 let is_needed = is_current && (runs || image.contains('@'));
-                wanted.entry(image).or_insert((auth, false)).1 |= is_needed;
+                wanted.entry(image).or_insert((auth.clone(), false)).1 |= is_needed;
             }
         }
     }
     let (store, mut saved, mut missing) = (node.runtime.images(), BTreeMap::new(), BTreeMap::new());
     for (image, (auth, is_needed)) in wanted {
-        if store.is_at_registry(&image, auth).await {
+        if store.is_at_registry(&image, auth.as_ref()).await {
             continue;
         }
         match store.export(&image, to).await {

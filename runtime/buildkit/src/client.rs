@@ -59,7 +59,8 @@ impl Client for SessionClient {
         };
         let request = CredentialsRequest { host };
         let answer = self.0.call(CREDENTIALS, &request).await;
-        report("credentials", answer).and_then(header)
+        let auth = report("credentials", answer).and_then(header)?;
+        Some(auth.or_for_registry(registry))
     }
 
     async fn has_ssh_agent(&self, id: &str) -> bool {
@@ -108,12 +109,11 @@ mod tests {
                 username: username.into(),
                 secret: secret.into(),
             };
-            let auth = header(answer)?;
-            String::from_utf8(URL_SAFE.decode(auth.reveal()).unwrap()).ok()
+            header(answer)
         };
+        let auth = |json: &str| Some(RegistryAuth::new(&URL_SAFE.encode(json)));
         assert_eq!(text("", ""), None);
-        assert_eq!(text("", "t").unwrap(), r#"{"identitytoken":"t"}"#);
-        let password = r#"{"password":"p","username":"u"}"#;
-        assert_eq!(text("u", "p").unwrap(), password);
+        assert_eq!(text("", "t"), auth(r#"{"identitytoken":"t"}"#));
+        assert_eq!(text("u", "p"), auth(r#"{"password":"p","username":"u"}"#));
     }
 }

@@ -53,7 +53,7 @@ pub use layers::export::export;
 pub use layers::pack::Layer;
 pub use layers::written::{WrittenDirectory, changes, size as written_size};
 pub use progress::{MAX_WAITING, Sink};
-pub use registry::{Credentials, Insecure, Mirrors, RetryPolicy, Transfers, Trust};
+pub use registry::{Insecure, Mirrors, RetryPolicy, Transfers, Trust};
 pub use store::{
     BlobReader, ClaimedImage, CodeAnswer, CodeUse, Images, NewImage, NewLayer, PeerBlob, PeerName,
     Peers, PullCounts, PullRequest, PullResult, RemotePlugin, TemporaryImage,

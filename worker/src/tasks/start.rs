@@ -133,7 +133,9 @@ impl Tasks {
             template: task.template,
             spec: Arc::clone(&template.spec),
             ports: template.endpoint.ports.clone(),
-            auth: self.set.auths.get(&task.service).cloned(),
+            // A leader of version 0.4.0 passes a login on without its server.
+            auth: (self.set.auths.get(&task.service).cloned())
+                .map(|auth| auth.or_for_image(&template.spec.container.image)),
             payloads: references(template)
                 .filter_map(|reference| self.set.payloads.get(&reference.id).cloned())
                 .collect(),

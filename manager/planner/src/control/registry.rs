@@ -10,7 +10,7 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::Result;
-use wsw_api::registry::{AuthFrom, MAX_REGISTRY_AUTH, RegistryAuth};
+use wsw_api::registry::{AuthFrom, MAX_REGISTRY_AUTH, RegistryAuth, ServiceAuth};
 use wsw_api::time::Time;
 
 pub(super) fn write_with_auth(
@@ -21,14 +21,14 @@ pub(super) fn write_with_auth(
     now: Time,
     mint: &mut Mint<'_>,
 ) -> Result<Decision> {
-    if auth.is_some_and(|auth| auth.reveal().len() > MAX_REGISTRY_AUTH) {
+    if auth.is_some_and(|auth| auth.size() > MAX_REGISTRY_AUTH) {
         return Err(invalid(format!(
             "X-Registry-Auth: longer than {MAX_REGISTRY_AUTH} bytes"
         )));
     }
-    let id = match write {
-        Write::CreateService { .. } => None,
-        Write::UpdateService { id, .. } => Some(*id),
+    let (id, spec) = match write {
+        Write::CreateService { spec } => (None, spec),
+        Write::UpdateService { id, spec, .. } => (Some(*id), spec),
         _ => return Err(invalid("credentials for a registry belong to a service")),
     };
     let mut decision = handle(view, write, now, mint)?;
@@ -37,16 +37,17 @@ pub(super) fn write_with_auth(
         (None, Outcome::ServiceCreated { id, .. }) => *id,
         (None, _) => return Ok(decision),
     };
-    let old = view
-        .registry_auth(&service)
-        .map(|old| (**old).clone())
-        .unwrap_or_default();
-    let mut new = old.next(auth, from);
+    let old = view.registry_auth(&service).unwrap_or_default();
+    let given = auth.map(|auth| auth.clone().or_for_image(&spec.task.container.image));
+    let mut new = old.next(given.as_ref(), from);
     // A version in its stages does not become the previous one.
     if from == AuthFrom::Spec && view.service(&service).is_some_and(|it| it.is_staged()) {
         new.previous.clone_from(&old.previous);
     }
-    if new != old {
+    // The stored row may lack its servers, and would then be read as one for the new image.
+    let has_new_image = (view.service(&service))
+        .is_some_and(|it| it.spec.task.container.image != spec.task.container.image);
+    if new != old || (has_new_image && old != ServiceAuth::default()) {
         decision.changes.push(Change::RegistryAuth {
             service,
             auth: Arc::new(new),
@@ -59,7 +60,41 @@ pub(super) fn write_with_auth(
 mod tests {
     use crate::fixture::{World, spec};
     use wsw_api::control::{Rollback, Write};
-    use wsw_api::registry::{AuthFrom, RegistryAuth};
+    use wsw_api::registry::{AuthFrom, RegistryAuth, ServiceAuth};
+
+    #[test]
+    fn a_stored_login_without_a_server_stays_with_its_registry() {
+        let with_image = |image: &str| {
+            let mut spec = spec("web", 1);
+            spec.task.container.image = image.into();
+            Box::new(spec)
+        };
+        let mut world = World::new(1);
+        let spec = with_image("a.test/web");
+        world.write(Write::CreateService { spec }).unwrap();
+        let id = world.store.service_by_name("web").unwrap().id;
+        // `{"username":"u"}`
+        let login = Some(RegistryAuth::new("eyJ1c2VybmFtZSI6InUifQ=="));
+        let mut snapshot = world.store.to_snapshot();
+        let (current, previous) = (login.clone(), login);
+        snapshot.auths = vec![(id, ServiceAuth { current, previous }.into())];
+        world.store = crate::Store::from_snapshot(snapshot).unwrap();
+        for image in ["b.test/web", "c.test/web"] {
+            let write = Box::new(Write::UpdateService {
+                id,
+                version: world.store.service(&id).unwrap().meta.version,
+                spec: with_image(image),
+                rollback: Rollback::No,
+                is_scaling: false,
+            });
+            let (auth, from) = (None, AuthFrom::Spec);
+            (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
+            let row = world.store.registry_auth(&id).unwrap();
+            for login in [row.current, row.previous] {
+                assert_eq!(login.unwrap().server().unwrap(), "a.test");
+            }
+        }
+    }
 
     #[test]
     fn new_credentials_keep_the_template() {
@@ -84,7 +119,7 @@ mod tests {
             world
                 .store
                 .registry_auth(&service.id)
-                .and_then(|row| row.current.clone())
+                .and_then(|row| row.current)
         };
         assert_eq!(current(&world), auth("a"));
         let update = |world: &World, given, from| {

@@ -65,14 +65,12 @@ impl Dependencies {
 
     /// Sends credentials with the first task of a service, and again after a change.
     fn send_auth(&mut self, view: &Store, service: ServiceId, frames: &mut Frames) {
-        let auth = view
-            .registry_auth(&service)
-            .and_then(|row| row.current.clone());
+        let auth = view.registry_auth(&service).and_then(|row| row.current);
         let known = self.auths.get(&service).cloned().flatten();
         if auth == known {
             return;
         }
-        let bytes = auth.as_ref().map_or(0, |auth| auth.reveal().len());
+        let bytes = auth.as_ref().map_or(0, RegistryAuth::size);
         let frame = frames.for_dependency(bytes);
         frame.auths.push((service, auth.clone()));
         self.auths.insert(service, auth);

@@ -397,9 +397,17 @@ impl Store {
             .map(|row| &row.template)
     }
 
-    /// Credentials that the service's tasks pull with.
-    pub fn registry_auth(&self, service: &ServiceId) -> Option<&Arc<ServiceAuth>> {
-        self.auths.get(service)
+    /// Credentials that the service's tasks pull with. Those that version 0.4.0 has stored without a server are
+    /// for the registry of their spec, and the next write stores them so.
+    pub fn registry_auth(&self, service: &ServiceId) -> Option<ServiceAuth> {
+        let (stored, service) = (self.auths.get(service)?, self.service(service)?);
+        let previous = service.previous_spec.as_ref().unwrap_or(&service.spec);
+        Some(ServiceAuth {
+            current: (stored.current.clone())
+                .map(|auth| auth.or_for_image(&service.spec.task.container.image)),
+            previous: (stored.previous.clone())
+                .map(|auth| auth.or_for_image(&previous.task.container.image)),
+        })
     }
 
     /// Highest template version of the service; zero without any.

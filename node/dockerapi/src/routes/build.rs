@@ -26,6 +26,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use tokio_util::sync::CancellationToken;
+use wsw_api::credential::Destination;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_builder::files::context;
 use wsw_builder::git::Repository;
@@ -43,8 +44,6 @@ const CONTEXTS_AT_ONCE: usize = 16;
 /// occupies one of the [`CONTEXTS_AT_ONCE`] slots.
 const UPLOAD_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 static CONTEXTS: Semaphore = Semaphore::const_new(CONTEXTS_AT_ONCE);
-/// Docker Hub's address in the logins of clients, and its name in references.
-const HUB: [&str; 2] = ["index.docker.io", "docker.io"];
 
 /// Builds that a client may cancel, by the id that it has chosen (`buildid`).
 static RUNNING: Mutex<BTreeMap<String, CancellationToken>> = Mutex::new(BTreeMap::new());
@@ -106,17 +105,6 @@ impl Logins {
     }
 }
 
-/// Registry in the address of a login: `https://index.docker.io/v1/`.
-fn registry_of(address: &str) -> &str {
-    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let name = address.split('/').next().unwrap_or_default();
-    if HUB.contains(&name) {
-        "docker.io"
-    } else {
-        name
-    }
-}
-
 /// What a client without a session has sent in headers.
 struct Sent {
     logins: Logins,
@@ -144,19 +132,18 @@ impl Client for Sent {
     }
 
     async fn credentials(&self, registry: &str) -> Option<RegistryAuth> {
-        let wanted = registry_of(registry);
+        let wanted = Destination::registry(registry);
         let (address, login) = self
             .logins
             .0
             .iter()
-            .find(|(address, _)| registry_of(address) == wanted)?;
+            .find(|(address, _)| Destination::registry(address) == wanted)?;
+        // The key counts, as in dockerd.
         let mut login = login.as_object()?.clone();
-        login
-            .entry("serveraddress")
-            .or_insert_with(|| address.clone().into());
+        login.retain(|name, _| !name.eq_ignore_ascii_case("serveraddress"));
         let text = serde_json::to_string(&login).ok()?;
         let text = base64::engine::general_purpose::URL_SAFE.encode(text);
-        Some(RegistryAuth::new(&text))
+        Some(RegistryAuth::new(&text).or_for_registry(address))
     }
 }
 

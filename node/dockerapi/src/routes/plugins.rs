@@ -52,14 +52,16 @@ pub async fn create(mut call: Call) -> Answer {
 
 /// `GET /plugins/privileges?remote`.
 pub async fn privileges(call: Call) -> Answer {
-    let (remote, auth) = (parameter(&call, "remote"), transfers::auth(&call.headers)?);
+    let remote = parameter(&call, "remote");
+    let auth = transfers::auth(&call.headers, &remote)?;
     call::ok(&call.backend.plugin_privileges(&remote, auth).await?)
 }
 
 /// `POST /plugins/pull?remote&name`, with the granted privileges.
 pub async fn pull(mut call: Call) -> Answer {
     let granted = call.optional_json().await?.unwrap_or_default();
-    let (remote, auth) = (parameter(&call, "remote"), transfers::auth(&call.headers)?);
+    let remote = parameter(&call, "remote");
+    let auth = transfers::auth(&call.headers, &remote)?;
     let name = call.query.get("name").filter(|name| !name.is_empty());
     let name = wsw_api::plugin::name(name.unwrap_or(&remote))?;
     // Docker's client reads the name for its next requests from the header.

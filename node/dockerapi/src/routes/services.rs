@@ -102,7 +102,7 @@ pub async fn create(mut call: Call) -> Answer {
     ownership::label(&call, Kind::Service, &mut spec.annotations)?;
     changed_settings::check(&spec.task, None)?;
     check_features(&call, &spec).await?;
-    let auth = transfers::auth(&call.headers)?;
+    let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
     if let Ok(image) = call.backend.image(&spec.task.container.image).await {
@@ -173,7 +173,7 @@ pub async fn update(mut call: Call) -> Answer {
     let current = resolve::service(&call.view().await?, &call.name)?;
     changed_settings::check(&spec.task, Some(&current.spec.task))?;
     check_features(&call, &spec).await?;
-    let auth = transfers::auth(&call.headers)?;
+    let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
         "" | "spec" => AuthFrom::Spec,
         "previous-spec" => AuthFrom::PreviousSpec,

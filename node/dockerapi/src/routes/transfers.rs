@@ -19,8 +19,8 @@ use wsw_engine_types::system::LoginAnswer;
 
 const AUTH_HEADER: &str = "x-registry-auth";
 
-/// Returns the credentials of a request; none when they are empty (`{}`).
-pub fn auth(headers: &HeaderMap) -> Result<Option<RegistryAuth>, ApiError> {
+/// Returns the credentials of a request for an image; none when they are empty (`{}`).
+pub fn auth(headers: &HeaderMap, image: &str) -> Result<Option<RegistryAuth>, ApiError> {
     let Some(value) = headers.get(AUTH_HEADER) else {
         return Ok(None);
     };
@@ -34,7 +34,7 @@ pub fn auth(headers: &HeaderMap) -> Result<Option<RegistryAuth>, ApiError> {
         )));
     }
     let empty = ["", "e30", "e30=", "bnVsbA=="].contains(&text);
-    Ok((!empty).then(|| RegistryAuth::new(text)))
+    Ok((!empty).then(|| RegistryAuth::new(text).or_for_image(image)))
 }
 
 /// Returns the platform in a parameter, if there is one.
@@ -135,7 +135,7 @@ pub async fn create(call: Call) -> Answer {
             .image_pull(
                 reference,
                 platform(&call, "platform")?,
-                auth(&call.headers)?,
+                auth(&call.headers, name)?,
                 call.query.flag("wsw-nodes"),
             )
             .await?,
@@ -155,7 +155,7 @@ pub async fn push(call: Call) -> Answer {
     }
     progress(
         call.backend
-            .image_push(reference, auth(&call.headers)?)
+            .image_push(reference, auth(&call.headers, &call.name)?)
             .await?,
     )
 }
@@ -196,7 +196,7 @@ pub async fn distribution(call: Call) -> Answer {
     call::ok(&image::distribution(
         &call
             .backend
-            .image_look(&call.name, auth(&call.headers)?)
+            .image_look(&call.name, auth(&call.headers, &call.name)?)
             .await?,
     ))
 }

@@ -242,7 +242,7 @@ impl ImageStore for Fixture {
     }
 
     async fn registry_login(&self, auth: RegistryAuth) -> Result<()> {
-        if auth.reveal().is_empty() {
+        if auth.size() == 0 {
             Err(Error::forbidden("no"))
         } else {
             Ok(())

@@ -391,7 +391,7 @@ impl Client for Manager {
 
     async fn credentials(&self, registry: &str) -> Option<RegistryAuth> {
         match self.ask(Reply::Login(registry.to_owned())).await? {
-            Call::Login(login) => login,
+            Call::Login(login) => Some(login?.or_for_registry(registry)),
             _ => None,
         }
     }

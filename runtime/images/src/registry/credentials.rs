@@ -8,18 +8,18 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::Deserialize;
 use std::fmt;
+use wsw_api::credential::Destination;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth};
 use wsw_api::runtime::{Error, Result};
 
 const LENIENT: GeneralPurposeConfig =
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
-const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 
 /// Credentials sent by a client; empty for anonymous access.
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default)]
-pub struct Credentials {
+pub(super) struct Credentials {
     pub username: String,
     pub password: String,
     /// `user:password` in base64, an alternative to the separate fields.
@@ -31,8 +31,6 @@ pub struct Credentials {
     /// A bearer token, sent unchanged.
     #[serde(rename = "registrytoken")]
     pub registry_token: String,
-    #[serde(rename = "serveraddress")]
-    pub server_address: String,
 }
 
 impl fmt::Debug for Credentials {
@@ -46,23 +44,24 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Parses the header. Errors do not contain its text.
-    pub fn read(auth: Option<&RegistryAuth>) -> Result<Self> {
-        let Some(text) = auth
-            .map(RegistryAuth::reveal)
-            .filter(|text| !text.is_empty())
-        else {
+    /// Parses the header; empty if it is for another registry. Errors do not contain its text.
+    pub fn read(auth: Option<&RegistryAuth>, registry: &str) -> Result<Self> {
+        let Some(auth) = auth.filter(|auth| auth.size() > 0) else {
             return Ok(Self::default());
         };
         let wrong = |why: &str| Error::Invalid(format!("invalid X-Registry-Auth header: {why}"));
-        if text.len() > MAX_REGISTRY_AUTH {
+        if auth.size() > MAX_REGISTRY_AUTH {
             return Err(wrong("it is too long"));
         }
-        let bytes = URL_SAFE
-            .decode(text.trim())
-            .or_else(|_| STANDARD.decode(text.trim()))
-            .map_err(|_| wrong("it is not base64"))?;
-        let mut read: Self = wsw_gojson::from_slice(&bytes)
+        let login = auth.login().map_err(wrong)?;
+        let Some(json) = login.reveal_to(&Destination::registry(registry)) else {
+            if let Some(server) = auth.server() {
+                let own = wsw_api::credential::registry_name(&server);
+                tracing::info!(registry, own, "a login is not sent to another registry");
+            }
+            return Ok(Self::default());
+        };
+        let mut read: Self = wsw_gojson::from_str(json)
             .map_err(|_| wrong("it does not hold JSON of credentials"))?;
         if read.username.is_empty() && !read.auth.is_empty() {
             let pair = STANDARD
@@ -86,7 +85,7 @@ impl Credentials {
     }
 
     /// `Authorization` header for Basic authentication, if there is a user name.
-    pub(crate) fn basic(&self) -> Option<String> {
+    pub fn basic(&self) -> Option<String> {
         (!self.username.is_empty()).then(|| {
             format!(
                 "Basic {}",
@@ -101,12 +100,15 @@ mod tests {
     use super::*;
 
     fn read(json: &str) -> Result<Credentials> {
-        Credentials::read(Some(&RegistryAuth::new(&URL_SAFE.encode(json))))
+        let auth = RegistryAuth::new(&STANDARD.encode(json)).or_for_registry("x");
+        Credentials::read(Some(&auth), "x")
     }
 
     #[test]
     fn reads_all_forms_of_credentials() {
-        assert!(read("{}").unwrap().is_empty() && Credentials::read(None).unwrap().is_empty());
+        assert!(read("{}").unwrap().is_empty() && Credentials::read(None, "x").unwrap().is_empty());
+        let foreign = read(r#"{"username":"u","serveraddress":"y"}"#);
+        assert!(foreign.unwrap().is_empty());
         let both = read(r#"{"username":"u","password":"p?>","serveraddress":"x"}"#).unwrap();
         assert_eq!(
             (both.username.as_str(), both.password.as_str()),
@@ -123,7 +125,7 @@ mod tests {
     #[test]
     fn errors_and_debug_output_hide_credentials() {
         for text in ["***", "c2VjcmV0", "eyJhdXRoIjoic2VjcmV0In0="] {
-            let error = Credentials::read(Some(&RegistryAuth::new(text)))
+            let error = Credentials::read(Some(&RegistryAuth::new(text).or_for_registry("x")), "x")
                 .unwrap_err()
                 .to_string();
             assert!(

@@ -35,7 +35,6 @@ mod token;
 pub(crate) mod upload;
 
 pub use certs::Trust;
-pub use credentials::Credentials;
 pub use downloads::Transfers;
 pub use insecure::Insecure;
 pub use mirrors::Mirrors;

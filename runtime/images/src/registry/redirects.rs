@@ -53,13 +53,22 @@ pub(super) fn follow(
             ))));
         }
     }
-    if !same_origin(&request.url, &next) {
-        request.authorization = None;
-    }
     let becomes_get = status == StatusCode::SEE_OTHER
         || (request.method == Method::POST && matches!(status.as_u16(), 301 | 302));
     if becomes_get && request.method != Method::HEAD {
         (request.method, request.body) = (Method::GET, Body::None);
+    }
+    if !same_origin(&request.url, &next) {
+        request.authorization = None;
+        // Such a body is the form with a refresh token.
+        if request.method == Method::POST
+            && matches!(&request.body, Body::Bytes(form) if !form.is_empty())
+        {
+            return Err(Failure::Own(Error::Invalid(format!(
+                "{}: a redirect would take the login to another server",
+                describe(request)
+            ))));
+        }
     }
     request.url = next;
     Ok(())
@@ -69,6 +78,21 @@ pub(super) fn follow(
 mod tests {
     use super::*;
     use reqwest::header::HeaderValue;
+
+    #[test]
+    fn a_refresh_token_stays_with_its_token_server() {
+        let is_followed = |to: &str| {
+            let mut request = HttpRequest {
+                method: Method::POST,
+                body: Body::Bytes(b"refresh_token=t".to_vec()),
+                ..HttpRequest::get(Url::parse("https://auth.example/token").unwrap(), false)
+            };
+            let to = Url::parse(to).unwrap();
+            follow(&mut request, to, StatusCode::TEMPORARY_REDIRECT).is_ok()
+        };
+        assert!(is_followed("https://auth.example/v2/token"));
+        assert!(!is_followed("https://other.example/token"));
+    }
 
     #[test]
     fn only_blobs_follow_redirects_to_plain_http() {

@@ -3,8 +3,8 @@
 //! Owns: the choice between TLS and plain HTTP, login by token or password, the size limit of
 //! manifests. A session is short: one pull, one query, one push.
 //! Invariants: plain HTTP is used only for an insecure registry that does not support TLS;
-//! credentials are sent only to the registry's own origin and to its token server, never to the
-//! target of a redirect.
+//! credentials are read only for the registry that they name, and are sent only to its own origin
+//! and to its token server, never to the target of a redirect.
 
 use super::certs::Trust;
 use super::credentials::Credentials;
@@ -21,6 +21,7 @@ use reqwest::{Method, Response, StatusCode, Url};
 use std::sync::Arc;
 use wsw_api::reference::is_digest;
 use wsw_api::reference::{DEFAULT_DOMAIN, Reference};
+use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
 
 /// Subdomain where Docker Hub serves its registry.
@@ -64,10 +65,10 @@ impl Session {
         trust: &Trust,
         reference: &Reference,
         rights: Rights,
-        credentials: Credentials,
+        auth: Option<&RegistryAuth>,
     ) -> Result<Self, Failure> {
         let (registry, path) = reference.domain_and_path();
-        Self::at(transport, trust, registry, path, rights, credentials).await
+        Self::at(transport, trust, registry, path, rights, auth).await
     }
 
     pub(crate) async fn at(
@@ -76,8 +77,9 @@ impl Session {
         registry: &str,
         path: &str,
         rights: Rights,
-        credentials: Credentials,
+        auth: Option<&RegistryAuth>,
     ) -> Result<Self, Failure> {
+        let credentials = Credentials::read(auth, registry)?;
         let host = if registry == DEFAULT_DOMAIN {
             format!("{DOCKER_IO_NODE}.{DEFAULT_DOMAIN}")
         } else {
@@ -149,11 +151,15 @@ impl Session {
             Err(Failure::Status {
                 status: StatusCode::UNAUTHORIZED,
                 headers,
+                url,
                 ..
             }) => {
-                self.log_in(&headers)
-                    .await
-                    .map_err(|failure| failure.with_address(&self.base))?;
+                // The target of a redirect must not choose the token server.
+                if same_origin(&url, &self.base) {
+                    self.log_in(&headers)
+                        .await
+                        .map_err(|failure| failure.with_address(&self.base))?;
+                }
                 Ok(self)
             }
             // Registries that hide their content respond with either status.

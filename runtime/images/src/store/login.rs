@@ -2,32 +2,18 @@
 
 use super::Images;
 use crate::registry::session::Session;
-use crate::registry::{Credentials, Failure, Rights};
+use crate::registry::{Failure, Rights};
 use reqwest::StatusCode;
+use wsw_api::credential::registry_name;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::{Error, Result};
-
-/// Docker Hub's host name in docker's configuration.
-const DOCKER_HUB: &str = "index.docker.io";
-
-/// Converts a server address from docker's configuration (`https://index.docker.io/v1/`,
-/// `host:5000`) to a registry name.
-fn registry(address: &str) -> &str {
-    let address = address
-        .strip_prefix("https://")
-        .or_else(|| address.strip_prefix("http://"))
-        .unwrap_or(address);
-    match address.split('/').next().unwrap_or_default() {
-        "" | DOCKER_HUB => "docker.io",
-        host => host,
-    }
-}
 
 impl Images {
     /// Verifies credentials at the registry that they name.
     pub async fn login(&self, auth: &RegistryAuth) -> Result<()> {
-        let credentials = Credentials::read(Some(auth))?;
-        let host = registry(&credentials.server_address).to_owned();
+        let server = auth.server().unwrap_or_default();
+        let host = registry_name(&server);
+        let auth = auth.clone().or_for_registry(host);
         let refused = |failure: &Failure| {
             matches!(
                 failure.status(),
@@ -38,10 +24,10 @@ impl Images {
         let session = Session::at(
             self.transport.clone(),
             &self.trust,
-            &host,
+            host,
             "",
             Rights::Pull,
-            credentials,
+            Some(&auth),
         )
         .await;
         // Refused by the token server.
@@ -63,20 +49,5 @@ impl Images {
                 )),
                 None => other(failure),
             })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn converts_server_addresses_to_registries() {
-        for (address, wanted) in [
-            ("", "docker.io"),
-            ("https://index.docker.io/v1/", "docker.io"),
-            ("localhost:5000", "localhost:5000"),
-            ("http://reg.example/v2", "reg.example"),
-        ] {
-            assert_eq!(super::registry(address), wanted);
-        }
     }
 }

@@ -15,7 +15,7 @@ use crate::classify::is_wasm_image;
 use crate::progress::{Sink, short};
 use crate::registry::downloads::BlobSpec;
 use crate::registry::session::ManifestResponse;
-use crate::registry::{Credentials, Failure, Rights, Session};
+use crate::registry::{Failure, Rights, Session};
 use crate::staging::{MAX_JSON, StagingArea};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use wsw_api::image::ImageDescriptor;
@@ -89,13 +89,12 @@ impl Images {
         reference: &Reference,
         auth: Option<&RegistryAuth>,
     ) -> Result<Session, Failure> {
-        let credentials = Credentials::read(auth)?;
         Session::open(
             self.transport.clone(),
             &self.trust,
             reference,
             Rights::Pull,
-            credentials,
+            auth,
         )
         .await
     }
@@ -245,11 +244,7 @@ impl Images {
             "{} {fallback:?} {:?} {:?}",
             request.reference,
             request.platform,
-            request
-                .auth
-                .as_ref()
-                .map(RegistryAuth::reveal)
-                .map(|text| crate::blobs::digest_of(text.as_bytes()))
+            request.auth.as_ref().map(RegistryAuth::fingerprint)
         );
         let bring = Box::pin(async {
             // One attempt, so that a dead node hardly delays a pull from the registry.

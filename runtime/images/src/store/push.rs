@@ -8,7 +8,7 @@ use super::pull::{shown, tag_or_digest};
 use crate::progress::{Sink, short};
 use crate::registry::request::Body;
 use crate::registry::upload::Upload;
-use crate::registry::{Credentials, Failure, Rights, Session};
+use crate::registry::{Failure, Rights, Session};
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
@@ -85,13 +85,12 @@ impl Images {
             ),
             other => other,
         };
-        let credentials = Credentials::read(auth)?;
         let session = Session::open(
             self.transport.clone(),
             &self.trust,
             reference,
             Rights::Push,
-            credentials,
+            auth,
         )
         .await
         .map_err(named)?;

@@ -170,10 +170,11 @@ impl FakeRegistry {
     }
 
     pub async fn pull(&self, store: &Store, auth: Option<&str>) -> Result<String, String> {
+        let reference = format!("127.0.0.1:{}/app:1", self.port);
         let request = PullRequest {
-            reference: format!("127.0.0.1:{}/app:1", self.port),
+            auth: auth.map(|text| RegistryAuth::new(text).or_for_image(&reference)),
+            reference,
             platform: None,
-            auth: auth.map(RegistryAuth::new),
         };
         store
             .images

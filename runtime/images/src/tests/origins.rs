@@ -4,6 +4,7 @@
 use super::fake_registry::{FakeRegistry, Response, status_with};
 use crate::fixture::*;
 use crate::{PullRequest, Sink};
+use wsw_api::registry::RegistryAuth;
 
 /// Credentials `{"username":"u","password":"p"}` in base64.
 const LOGIN: &str = "eyJ1c2VybmFtZSI6InUiLCJwYXNzd29yZCI6InAifQ==";
@@ -28,6 +29,35 @@ async fn prefers_tls_for_insecure_registries() {
     registry.pull(&store, Some(LOGIN)).await.unwrap();
     assert!(registry.requests("/v2/app/manifests/1")[0].contains("Basic dTpw"));
     assert_eq!(registry.plain_requests(), Vec::<String>::new());
+}
+
+#[tokio::test]
+async fn a_login_does_not_reach_another_registry() {
+    let (store, registry) = (Store::new(), FakeRegistry::start().await);
+    registry.offer(&module("m"), Response::Send);
+    registry.respond(
+        "/v2/",
+        status_with(401, "WWW-Authenticate: Basic realm=\"x\""),
+    );
+    let request = PullRequest {
+        reference: format!("127.0.0.1:{}/app:1", registry.port),
+        platform: None,
+        auth: Some(RegistryAuth::new(LOGIN).or_for_registry("127.0.0.1:1")),
+    };
+    store.images.pull(&request, &Sink::default()).await.unwrap();
+    assert!(!registry.requests("/v2/app/manifests/1")[0].contains("Basic"));
+}
+
+#[tokio::test]
+async fn the_target_of_a_redirect_names_no_token_server() {
+    let (store, registry) = (Store::new(), FakeRegistry::start().await);
+    let other = FakeRegistry::start().await;
+    let there = format!("http://127.0.0.1:{}", other.port);
+    registry.offer(&module("m"), Response::Send);
+    registry.respond("/v2/", status_with(302, &format!("Location: {there}/v2/")));
+    other.respond("/v2/", challenge(&format!("{there}/token")));
+    registry.pull(&store, Some(LOGIN)).await.unwrap();
+    assert!(!other.requests("/v2/").is_empty() && other.requests("/token").is_empty());
 }
 
 #[tokio::test]

@@ -221,7 +221,11 @@ async fn uploads_a_layer_despite_faults() {
         let (sink, mut lines) = Sink::channel();
         store
             .images
-            .push(&name, Some(&RegistryAuth::new(LOGIN)), &sink)
+            .push(
+                &name,
+                Some(&RegistryAuth::new(LOGIN).or_for_image(&name)),
+                &sink,
+            )
             .await
             .unwrap_or_else(|error| panic!("{fault:?}: {}", error.message));
         drop(sink);

@@ -166,9 +166,7 @@ async fn finds_logins_by_registry() {
         r#"{"https://index.docker.io/v1/":{"username":"u","password":"p"},"r:5000":{"auth":"x"}}"#;
     let logins = logins(sent).unwrap();
     let found = logins.credentials("docker.io").await.unwrap();
-    let text = base64::engine::general_purpose::URL_SAFE.decode(found.reveal());
-    let login: Value = serde_json::from_slice(&text.unwrap()).unwrap();
-    assert_eq!(login["serveraddress"], "https://index.docker.io/v1/");
+    assert_eq!(found.server().unwrap(), "https://index.docker.io/v1/");
     assert!(logins.credentials("r:5000").await.is_some());
     assert!(logins.credentials("other").await.is_none());
 }

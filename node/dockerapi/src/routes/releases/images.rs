@@ -26,7 +26,7 @@ pub(super) fn auth(service: &ReleasedService) -> Option<RegistryAuth> {
         .auth
         .as_deref()
         .filter(|it| !it.is_empty())
-        .map(RegistryAuth::new)
+        .map(|text| RegistryAuth::new(text).or_for_image(image(service)))
 }
 
 fn image(service: &ReleasedService) -> &str {
