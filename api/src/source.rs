@@ -59,6 +59,9 @@ pub struct Settings {
     pub max_size: u64,
     /// Keys of an SSH server. The first contact sets them if there are none.
     pub known_hosts: String,
+    /// Further repositories, or groups of them, that get the login as submodules.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub login_for: Vec<String>,
 }
 
 impl Settings {

@@ -46,6 +46,10 @@ const SETTINGS: &[Flag] = &[
         "known-hosts",
         "File with the keys of the SSH server (default: those of the first contact)",
     ),
+    Flag::list(
+        "login-for",
+        "Also send the login to submodules at or below this address",
+    ),
     Flag::string(
         "login-secret",
         "Secret with a token, USER:PASSWORD, or a deploy key for SSH",
@@ -175,6 +179,7 @@ fn options(source: &SourceSummary) -> String {
         ("max-size", &max_size),
     ];
     let all = (single.into_iter().filter(|(_, value)| !value.is_empty()))
+        .chain(source.login_for.iter().map(|it| ("login-for", it)))
         .chain(source.files.iter().map(|it| ("file", it)))
         .chain(source.profiles.iter().map(|it| ("profile", it)));
     Vec::from_iter(all.map(|(flag, value)| format!("--{flag}={value}"))).join(" ")
@@ -234,6 +239,7 @@ fn request(matches: &Matches) -> Result<SourceRequest, Error> {
         login_secret: text("login-secret"),
         env_secret: text("env-secret"),
         registry_secret: text("registry-secret"),
+        login_for: list("login-for"),
         files: list("file"),
         profiles: list("profile"),
         interval: matches

@@ -23,6 +23,7 @@ model! {
         address: String = "Address", login_secret: String = "LoginSecret", env_secret: String = "EnvSecret",
         registry_secret: String = "RegistrySecret", files: Vec<String> = "Files", profiles: Vec<String> = "Profiles",
         interval: u64 = "Interval", max_size: u64 = "MaxSize", known_hosts: String = "KnownHosts",
+        login_for: Vec<String> = "LoginFor",
     }
 }
 
@@ -36,6 +37,7 @@ whole! {
         login_secret: String = "LoginSecret", env_secret: String = "EnvSecret",
         registry_secret: String = "RegistrySecret", files: Vec<String> = "Files", profiles: Vec<String> = "Profiles",
         interval: u64 = "Interval", max_size: u64 = "MaxSize", known_hosts: String = "KnownHosts",
+        login_for: Vec<String> = "LoginFor",
     }
 
     /// Response of `GET /wsw/services/{name}/image`. `Status` is a sentence.

@@ -8,6 +8,7 @@ use crate::{Store, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::STACK;
+use wsw_api::credential::{Bound, Destination};
 use wsw_api::id::ServiceId;
 use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::Service;
@@ -191,15 +192,34 @@ pub fn repository(
     let known = labelled.and_then(Result::ok).or(last).or(shared);
     to.map_or(Ok(()), settings::check_destination)
         .map_err(|why| format!("to: {why}"))?;
-    let (known_url, known_secret) = known.map(|known| (known.url, known.secret)).unzip();
-    let url = to.map(|to| url(to, volume)).or(known_url);
-    let secret = secret.map(str::to_owned).or(known_secret);
+    let url = to.map(|to| url(to, volume));
+    let secret = match (secret, &known, &url) {
+        (Some(given), ..) => Some(given.to_owned()),
+        (None, Some(known), Some(url)) => Some(secret_for(view, known, url)?),
+        (None, known, _) => known.as_ref().map(|it| it.secret.clone()),
+    };
+    let url = url.or(known.map(|it| it.url));
     let (url, secret) = url.zip(secret).ok_or_else(|| {
         format!(
             "volume {volume} has no repository; name one with --to and --secret, or with the labels {BACKUP_TO} and {BACKUP_SECRET}"
         )
     })?;
     Ok(Repository { url, secret })
+}
+
+/// Returns the secret of a known repository for another place, unless that would give away the login of its server.
+fn secret_for(view: &Store, known: &Repository, url: &str) -> Result<String, String> {
+    let variables = secret(view, known).and_then(|it| credentials(it.reveal()));
+    // A password alone never leaves the node.
+    let has_login = variables.is_ok_and(|it| it.len() > 1);
+    let Some(server) = Destination::of_backups(url).filter(|_| has_login) else {
+        return Ok(known.secret.clone());
+    };
+    let bound = Bound::new(known.secret.clone(), Destination::of_backups(&known.url));
+    bound.reveal_to(&server).cloned().ok_or_else(|| {
+        "secret: the volume's usual one has the login of another server; name one with --secret"
+            .to_owned()
+    })
 }
 
 /// Refuses a backup that could displace the snapshots of another swarm. Only the repository of the state
@@ -234,4 +254,37 @@ pub(crate) fn credentials_of<'a>(view: &'a Store, name: &str) -> Result<&'a Payl
         .data;
     credentials(data.reveal()).map_err(|why| format!("secret {name}: {why}"))?;
     Ok(data)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::World;
+    use wsw_api::control::Write;
+    use wsw_api::payload::PayloadSpec;
+
+    #[test]
+    fn a_servers_login_does_not_follow_a_backup_to_another() {
+        let mut world = World::latest(1);
+        let login = "RESTIC_PASSWORD=p\nRESTIC_REST_USERNAME=u";
+        for (name, content) in [("login", login), ("password", "p")] {
+            let mut spec = PayloadSpec::default();
+            (spec.annotations.name, spec.data) = (name.into(), PayloadData::new(content.into()));
+            let (kind, spec) = (PayloadKind::Secret, spec.into());
+            world.write(Write::CreatePayload { kind, spec }).unwrap();
+        }
+        for (secret, url, is_used) in [
+            ("login", "rest:https://a.test/other/db", true),
+            ("login", "/mnt/db", true),
+            ("login", "rest:https://b.test/db", false),
+            ("password", "rest:https://b.test/db", true),
+        ] {
+            let known = Repository {
+                url: "rest:https://a.test/db".into(),
+                secret: secret.into(),
+            };
+            let found = secret_for(&world.store, &known, url);
+            assert_eq!(found.is_ok(), is_used, "{secret} {url}");
+        }
+    }
 }

@@ -12,6 +12,7 @@ mod container;
 pub(super) mod git;
 pub(crate) mod remote;
 pub(super) mod ssh;
+mod submodules;
 
 use super::Node;
 use crate::host;

@@ -272,6 +272,20 @@ impl Plan {
         }
     }
 
+    /// Returns the images that its stages begin with or take files from.
+    pub fn images(&self, options: &Options) -> BTreeSet<String> {
+        let named = self.stages.iter().enumerate().flat_map(|(number, stage)| {
+            let names = stage.instructions.iter().flat_map(sources);
+            let sources = names.filter_map(move |name| self.source(&name, number, options).ok());
+            sources.chain([stage.base.clone()])
+        });
+        let image = |base| match base {
+            Base::Image(image) => Some(image),
+            Base::Scratch | Base::Stage(_) | Base::Directory(_) => None,
+        };
+        named.filter_map(image).collect()
+    }
+
     fn earlier(&self, name: &str, stage: usize) -> Option<usize> {
         let found = name.parse().ok().or_else(|| self.find_name(name));
         found.filter(|found| *found < stage)
@@ -345,6 +359,14 @@ mod tests {
         FROM build AS tests\nRUN make test\n\
         FROM busybox AS tools\n\
         FROM ${IMAGE}\nCOPY --from=BUILD /a /\nRUN --mount=from=tools,target=/t /t/x\n";
+
+    #[test]
+    fn lists_the_images_that_a_build_may_pull() {
+        let options = Options::default();
+        let found = plan(&format!("{STAGES}COPY --from=r.test/a /a /\n"), &options).unwrap();
+        let images = Vec::from_iter(found.images(&options));
+        assert_eq!(images, ["alpine:1", "busybox", "golang", "r.test/a"]);
+    }
 
     #[test]
     fn builds_only_stages_that_the_target_needs() {

@@ -131,6 +131,32 @@ fn push_to_gitea_becomes_a_release(kind: Kind) {
     );
     site.line("source sync app").ok();
     wait_page(&site, "one");
+
+    // Token and key could read another repository too, but a submodule gets them only by a setting.
+    let library = json!({"name": "lib", "private": true, "auto_init": true});
+    gitea.post("user/repos", &library);
+    let key = json!({"title": "wsw", "key": public, "read_only": true});
+    gitea.post("repos/ada/lib/keys", &key);
+    let written = gitea.post("repos/ada/lib/contents/page", &json!({"content": "bGli"}));
+    let commit = written["commit"]["sha"].as_str().unwrap();
+    std::fs::create_dir(repository.path().join("lib")).unwrap();
+    repository.git(&format!(
+        "update-index --add --cacheinfo 160000,{commit},lib"
+    ));
+    std::fs::remove_file(repository.path().join("page")).unwrap();
+    std::os::unix::fs::symlink("lib/page", repository.path().join("page")).unwrap();
+    let modules = "[submodule \"a.b\"]\npath = lib\nurl = ../lib.git\n";
+    repository.commit(&[(".gitmodules", modules)]);
+    gitea.push(&repository);
+    for (secret, url) in [("token", gitea.https()), ("key", gitea.ssh())] {
+        let update = format!("source update --login-secret {secret} app {url}#main:deploy");
+        let refused = site.line(&format!("{update} --login-for=")).failed();
+        assert!(refused.contains("--login-for URL"), "{refused}");
+        let group = url.trim_end_matches("site.git");
+        site.line(&format!("{update} --login-for {group}")).ok();
+        wait_page(&site, "lib");
+    }
+
     let hosts = site.directory().join("known_hosts");
     std::fs::write(&hosts, format!("[{}]:2222 {public}", site.addr())).unwrap();
     let other = site.line(&format!(

@@ -169,6 +169,9 @@ fn check(view: &Store, stack: &str, settings: &Settings) -> Result<()> {
             "the settings of a source have at most {MAX_SETTINGS_BYTES} bytes"
         )));
     }
+    if !settings.login_for.is_empty() {
+        view.require(Feature::BoundCredentials)?;
+    }
     if settings.interval < SECOND {
         return Err(Error::invalid("--interval: use at least 1s"));
     }

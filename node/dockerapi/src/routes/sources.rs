@@ -124,6 +124,7 @@ fn summary(call: &Call, view: &Store, source: &Source) -> SourceSummary {
         interval: settings.interval,
         max_size: settings.max_size,
         known_hosts: settings.known_hosts,
+        login_for: settings.login_for,
     }
 }
 
@@ -163,9 +164,15 @@ fn changed(
         interval: request.interval.unwrap_or(old.interval),
         max_size: request.max_size.unwrap_or(old.max_size),
         known_hosts: request.known_hosts.or(kept_keys).unwrap_or_default(),
+        login_for: request.login_for.unwrap_or(old.login_for),
     };
     let repository =
         Repository::of_source(&new.address).map_err(|it| Error::invalid(it.to_string()))?;
+    if !new.login_for.is_empty() {
+        view.require(Feature::BoundCredentials)?;
+    }
+    let places = repository.login_places(&new.login_for);
+    places.map_err(|why| Error::invalid(format!("--login-for: {why}")))?;
     let secret = new
         .login_secret
         .as_ref()

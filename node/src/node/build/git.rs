@@ -3,10 +3,11 @@
 //! Owns: git's settings, its limits on time and size, its error texts.
 //! Invariants: git runs no hook, credential helper or other command that a repository or user
 //! names, asks nobody for a password, and opens no connections but those of HTTP, its own protocol, and SSH with a deploy key.
-//! A login is in git's environment alone. No process of git outlives its build.
+//! A login is in git's environment alone, and only for a repository that it is bound to. No process of git outlives its build.
 //! Never: parses an address (`wsw_builder::git` does).
 
 use super::ssh::{self, Ssh};
+use super::submodules::{self, Submodule};
 use base64::Engine;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::collections::BTreeMap;
@@ -16,6 +17,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, Command};
+use wsw_api::credential::Bound;
 use wsw_builder::Error;
 use wsw_builder::files;
 use wsw_builder::git::{Repository, is_commit};
@@ -31,7 +33,9 @@ const MAX_REPOSITORY: u64 = 64 << 30;
 /// Pause between two measurements of a growing repository, which read all of its directories.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// Part of git's output that is read. A server may send any number of messages.
-const MAX_OUTPUT: u64 = 1 << 20;
+pub(super) const MAX_OUTPUT: u64 = 1 << 20;
+/// Submodules of one checkout, with those of each other.
+const MAX_SUBMODULES: usize = 1_000;
 /// Length of a reason in an error text.
 const MAX_REASON: usize = 500;
 
@@ -57,7 +61,7 @@ const VARIABLES: [(&str, &str); 6] = [
     ("GIT_ALLOW_PROTOCOL", "http:https:git"),
     ("LC_ALL", "C"),
 ];
-/// Settings of every call, which submodules inherit.
+/// Settings of every call.
 const SETTINGS: [&str; 8] = [
     "core.hooksPath=/dev/null",
     "core.fsmonitor=false",
@@ -74,7 +78,16 @@ const SETTINGS: [&str; 8] = [
 #[derive(Clone, Copy)]
 pub(crate) struct Git<'a> {
     pub repository: &'a Repository,
-    pub ssh: Option<&'a Ssh>,
+    pub ssh: Option<&'a Bound<Ssh>>,
+    /// What a user can do about a submodule that fails without the login; empty for nothing.
+    pub advice: &'a str,
+}
+
+impl<'a> Git<'a> {
+    /// Returns the deploy key if the repository may get it.
+    pub(crate) fn key(self) -> Option<&'a Ssh> {
+        self.ssh?.reveal_to(&self.repository.destination())
+    }
 }
 
 impl<'a> From<&'a Repository> for Git<'a> {
@@ -82,6 +95,7 @@ impl<'a> From<&'a Repository> for Git<'a> {
         Self {
             repository,
             ssh: None,
+            advice: "",
         }
     }
 }
@@ -107,7 +121,7 @@ impl Drop for Group {
 
 /// Variables that make git send the login of a repository to its server, and nowhere else.
 fn login(repository: &Repository) -> Vec<(&'static str, String)> {
-    let Some(login) = &repository.login else {
+    let Some(login) = repository.own_login() else {
         return Vec::new();
     };
     let text = format!("{}:{}", login.user, login.password);
@@ -127,7 +141,7 @@ fn login(repository: &Repository) -> Vec<(&'static str, String)> {
 }
 
 /// Runs git in a directory and returns its output.
-async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, Error> {
+pub(super) async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, Error> {
     let repository = git.repository;
     // For a bare name, the standard library would fork the daemon with all its memory.
     let program = std::env::var("PATH")
@@ -150,8 +164,8 @@ async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, E
                 .is_https_only
                 .then_some(("GIT_ALLOW_PROTOCOL", "https")),
         )
-        .envs(git.ssh.map(|_| ("GIT_ALLOW_PROTOCOL", "https:ssh")))
-        .envs(git.ssh.map(|ssh| ("GIT_SSH_COMMAND", ssh.command())))
+        .envs(git.key().map(|_| ("GIT_ALLOW_PROTOCOL", "https:ssh")))
+        .envs(git.key().map(|ssh| ("GIT_SSH_COMMAND", ssh.command())))
         .envs(login(repository))
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -268,7 +282,7 @@ pub(crate) async fn check_out(
     let failed = |error: std::io::Error| Error::Failed(format!("{repository}: {error}"));
     tokio::fs::create_dir(directory).await.map_err(failed)?;
     tokio::select! {
-        loaded = tokio::time::timeout(LOAD_TIMEOUT, load(git, commit, directory)) => {
+        loaded = tokio::time::timeout(LOAD_TIMEOUT, load_all(git, commit, directory)) => {
             loaded.map_err(|_| {
                 let seconds = LOAD_TIMEOUT.as_secs();
                 Error::Failed(format!("{repository}: not loaded within {seconds} s"))
@@ -289,6 +303,37 @@ pub(crate) async fn check_out(
         .map_err(failed)
 }
 
+async fn load_all(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
+    load(git, commit, directory).await?;
+    let mut waiting = submodules::list(git, directory).await?;
+    let mut loaded = 0;
+    while let Some(Submodule {
+        repository,
+        commit,
+        directory,
+    }) = waiting.pop()
+    {
+        loaded += 1;
+        if loaded + waiting.len() > MAX_SUBMODULES {
+            let top = git.repository;
+            return Err(Error::Failed(format!(
+                "{top}: it has more than {MAX_SUBMODULES} submodules"
+            )));
+        }
+        let own = Git {
+            repository: &repository,
+            ..git
+        };
+        let is_anonymous = own.key().is_none() && repository.own_login().is_none();
+        let advice = if is_anonymous { git.advice } else { "" };
+        let failed = |error| Error::Failed(format!("submodule {error}{advice}"));
+        load(own, &commit, &directory).await.map_err(failed)?;
+        waiting.extend(submodules::list(own, &directory).await?);
+    }
+    Ok(())
+}
+
+/// Checks out one repository, without its submodules.
 async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
     let url = git.repository.url.as_str();
     run(git, directory, &["init", "--quiet", "--template="]).await?;
@@ -314,23 +359,7 @@ async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error>
         run(git, directory, &all).await?;
     }
     let words = ["checkout", "--quiet", "--force", "--detach", commit];
-    run(git, directory, &words).await?;
-    if directory.join(".gitmodules").symlink_metadata().is_err() {
-        return Ok(());
-    }
-    let words = [
-        "submodule",
-        "--quiet",
-        "update",
-        "--init",
-        "--recursive",
-        "--depth=1",
-    ];
-    if run(git, directory, &words).await.is_err() {
-        let with_history = words.get(..5).unwrap_or_default();
-        run(git, directory, with_history).await?;
-    }
-    Ok(())
+    run(git, directory, &words).await.map(drop)
 }
 
 /// Completes when the directory is larger than the limit.

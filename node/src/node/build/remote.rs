@@ -5,8 +5,8 @@
 //!         <── progress, questions for secrets and logins, Done ──
 //! ```
 //! Owns: the frames of a `build` stream, and the choice of the node.
-//! Invariant: the image comes back like any other, verified by its digest, and only for the platform
-//! that was asked for.
+//! Invariants: the image comes back like any other, verified by its digest, and only for the platform
+//! that was asked for. The node gets only the logins of registries that the build names.
 
 use super::{Node, failed};
 use async_trait::async_trait;
@@ -18,6 +18,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::{Mutex, mpsc};
 use tokio_util::io::{StreamReader, SyncIoBridge};
 use wsw_api::architecture::Architecture;
+use wsw_api::credential::Destination;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::object::NodeState;
 use wsw_api::payload::PayloadData;
@@ -26,6 +27,8 @@ use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::{Availability, Platform};
 use wsw_api::{NodeId, worker_only};
 use wsw_archive::ChunkWriter;
+use wsw_builder::language::Dockerfile;
+use wsw_builder::plan::Plan;
 use wsw_builder::{
     Build, BuiltImage, Client, Error, NamedContext, Options, Progress, ProgressSender,
 };
@@ -127,23 +130,26 @@ impl Link {
     /// Serves the other node until it is done. The outer error is that of the connection.
     async fn finish(
         mut self,
-        client: Option<(&dyn Client, &ProgressSender)>,
+        client: Option<(&dyn Client, &ProgressSender, &[Destination])>,
     ) -> Result<Result<String, Error>, Error> {
         loop {
             let reply = self.replies.next().await.map_err(lost)?;
             let answer = match (reply.ok_or_else(|| lost("it has hung up"))?, client) {
                 (Reply::Done(result), _) => return Ok(result),
                 (_, None) => return Err(lost("it asks for a client")),
-                (Reply::Progress(event), Some((_, progress))) => {
+                (Reply::Progress(event), Some((_, progress, _))) => {
                     progress.send(event).await.map_err(|_| Error::Cancelled)?;
                     continue;
                 }
-                (Reply::Secret(id), Some((client, _))) => {
+                (Reply::Secret(id), Some((client, ..))) => {
                     let secret = client.secret(&id).await;
                     Call::Secret(secret.map(|it| PayloadData::new(it.into())))
                 }
-                (Reply::Login(registry), Some((client, _))) => {
-                    Call::Login(client.credentials(&registry).await)
+                (Reply::Login(registry), Some((client, _, registries))) => {
+                    match registries.contains(&Destination::registry(&registry)) {
+                        true => Call::Login(client.credentials(&registry).await),
+                        false => Call::Login(None),
+                    }
                 }
             };
             self.calls.send(&answer).await.map_err(lost)?;
@@ -177,6 +183,15 @@ fn is_native(machine: &Platform, platform: &Platform) -> bool {
     family(machine) == family(platform)
 }
 
+/// Returns the registries of the images that a build names, as a node of the platform reads it.
+fn registries(build: &Build, platform: &Platform) -> Result<Vec<Destination>, Error> {
+    let Platform { os, architecture } = platform;
+    let platform = wsw_builder::platform::Platform::parse(&format!("{os}/{architecture}"))?;
+    let file = Dockerfile::parse(&build.dockerfile)?;
+    let images = Plan::new(&file, &build.options, platform)?.images(&build.options);
+    Ok(images.iter().map(|it| Destination::of_image(it)).collect())
+}
+
 /// Builds on a node of the platform; none if the swarm has none.
 pub(super) async fn build(
     node: &Node,
@@ -202,6 +217,7 @@ pub(super) async fn build(
     // A client that has gone is noticed with the next event.
     let _ = progress.send(Progress::Warning(note)).await;
     let exchange = async {
+        let registries = registries(build, &platform)?;
         let options = Options {
             names: Vec::new(),
             ..build.options.clone()
@@ -217,7 +233,7 @@ pub(super) async fn build(
                 link.send_directory(directory).await?;
             }
         }
-        link.finish(Some((client, progress))).await
+        link.finish(Some((client, progress, &registries))).await
     };
     Some(match exchange.await {
         Ok(Ok(digest)) => fetch(node, other.id, &digest, &platform, &build.options.names).await,

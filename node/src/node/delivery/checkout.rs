@@ -10,6 +10,7 @@ use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use wsw_api::credential::Bound;
 use wsw_api::source::{Attempt, Outcome, Source};
 use wsw_archive::files;
 use wsw_builder::git::{Login, Repository, directory_within};
@@ -20,9 +21,12 @@ use wsw_settings::Paths;
 /// Directory of the checkouts in the data root, and of their sockets in the exec root.
 pub(super) const DIRECTORY: &str = "sources";
 
+const LOGIN_ADVICE: &str =
+    "; it gets the source's login only after wsw source update --login-for URL";
+
 pub(super) struct Remote {
     repository: Repository,
-    ssh: Option<Ssh>,
+    ssh: Option<Bound<Ssh>>,
 }
 
 impl Remote {
@@ -35,21 +39,27 @@ impl Remote {
             .map(|name| secret_of_source(view, &source.stack, name))
             .transpose()?;
         let named = |why: &str| format!("secret {}: {why}", name.unwrap_or_default());
+        // Whoever can push chooses the submodules, and must not read other repositories through them.
+        let places = repository.login_places(&settings.login_for)?;
         let mut ssh = None;
         if repository.is_ssh() {
             let key = wsw_builder::git::private_key(secret.unwrap_or_default()).map_err(named)?;
             let prepared = Ssh::new(&key, &settings.known_hosts);
-            ssh = Some(prepared.map_err(|error| format!("cannot pass the key to ssh: {error}"))?);
+            let prepared = prepared.map_err(|error| format!("cannot pass the key to ssh: {error}"));
+            ssh = Some(Bound::new(prepared?, places));
         } else {
-            repository.login = secret.map(Login::of_secret).transpose().map_err(named)?;
+            let login = secret.map(Login::of_secret).transpose().map_err(named)?;
+            repository.login = login.map(|login| Bound::new(login, places));
         }
         Ok(Self { repository, ssh })
     }
 
     fn git(&self) -> Git<'_> {
+        let has_login = self.ssh.is_some() || self.repository.login.is_some();
         Git {
             repository: &self.repository,
             ssh: self.ssh.as_ref(),
+            advice: if has_login { LOGIN_ADVICE } else { "" },
         }
     }
 
@@ -61,7 +71,7 @@ impl Remote {
 
     /// The keys of its SSH server, also those that a request has added.
     pub(super) fn known_hosts(&self) -> String {
-        self.ssh.as_ref().map(Ssh::known_hosts).unwrap_or_default()
+        self.git().key().map(Ssh::known_hosts).unwrap_or_default()
     }
 }
 

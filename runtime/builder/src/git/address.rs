@@ -6,6 +6,7 @@
 use crate::Error;
 use percent_encoding::percent_decode_str;
 use std::fmt;
+use wsw_api::credential::{Bound, Destination};
 use wsw_archive::path;
 
 /// Schemes of repositories that are loaded.
@@ -24,7 +25,7 @@ const COMMIT_DIGITS: usize = 40;
 pub struct Repository {
     /// Address without login, reference and directory.
     pub url: String,
-    pub login: Option<Login>,
+    pub login: Option<Bound<Login>>,
     /// Branch, tag or id of a commit; empty for the default branch.
     pub reference: String,
     /// Directory below the top one; empty for all files.
@@ -121,7 +122,11 @@ impl Repository {
             None => None,
             Some(text) => {
                 let login = Login::parse(text);
-                Some(login.ok_or_else(|| invalid("the login is not valid UTF-8"))?)
+                let login = login.ok_or_else(|| invalid("the login is not valid UTF-8"))?;
+                Some(Bound::new(
+                    login,
+                    [Destination::repository(&shown).server()],
+                ))
             }
         };
         let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
@@ -137,6 +142,15 @@ impl Repository {
             directory: directory.trim_start_matches('/').to_owned(),
             is_https_only: false,
         })
+    }
+
+    pub fn destination(&self) -> Destination {
+        Destination::repository(&self.url)
+    }
+
+    /// Returns the login if this repository may get it.
+    pub fn own_login(&self) -> Option<&Login> {
+        self.login.as_ref()?.reveal_to(&self.destination())
     }
 
     /// Scheme and host, with a slash at the end.
@@ -238,7 +252,7 @@ mod tests {
     fn logins_are_read_and_never_shown() {
         let address = "https://me:p%40ss@example.org/a.git#main";
         let found = Repository::parse(address).unwrap();
-        let login = found.login.as_ref().unwrap();
+        let login = found.own_login().unwrap();
         assert_eq!(
             (login.user.as_str(), login.password.as_str()),
             ("me", "p@ss")

@@ -16,6 +16,7 @@ pub use source::private_key;
 
 use crate::{Client, Error, files};
 use std::path::{Path, PathBuf};
+use wsw_api::credential::Bound;
 
 /// Secret with a token for repositories, as in BuildKit. The one with the name of the host comes first.
 const TOKEN: &str = "GIT_AUTH_TOKEN";
@@ -32,10 +33,11 @@ pub(crate) async fn with_login(mut repository: Repository, client: &dyn Client) 
         let secret = client.secret(&id).await;
         let token = secret.and_then(|secret| String::from_utf8(secret.to_vec()).ok());
         if let Some(token) = token {
-            repository.login = Some(Login {
+            let login = Login {
                 user: TOKEN_USER.to_owned(),
                 password: token.trim().to_owned(),
-            });
+            };
+            repository.login = Some(Bound::new(login, [repository.destination().server()]));
             break;
         }
     }

@@ -2,6 +2,7 @@
 
 use super::{Login, Repository, TOKEN_USER};
 use crate::Error;
+use wsw_api::credential::Destination;
 
 const SSH: &str = "ssh://";
 
@@ -55,8 +56,43 @@ impl Repository {
     }
 
     pub fn is_ssh(&self) -> bool {
-        self.url.starts_with(SSH) || !self.url.contains("://")
+        is_ssh(&self.url)
     }
+
+    /// Returns the places that get the login of a source: this repository, and the values of `--login-for`.
+    pub fn login_places(&self, further: &[String]) -> Result<Vec<Destination>, &'static str> {
+        let place = |text: &String| {
+            let below = Self::of_source(&format!("{}/x", text.trim_end_matches('/')));
+            match below.is_ok_and(|it| it.is_ssh() == self.is_ssh()) && !text.contains('#') {
+                true => Ok(Destination::repository(text)),
+                false if self.is_ssh() => Err("use USER@HOST:PATH or ssh://USER@HOST/PATH"),
+                false => Err("use https://HOST/PATH, without a login"),
+            }
+        };
+        let own = std::iter::once(Ok(self.destination()));
+        own.chain(further.iter().map(place)).collect()
+    }
+
+    /// Parses the address of a submodule. It has this repository's limits, and its login if that is for it.
+    pub fn submodule(&self, url: &str) -> Result<Self, Error> {
+        let named = match is_ssh(url) {
+            true => Self::of_source(url)?,
+            false => Self::parse(url)?,
+        };
+        let mut own = Self {
+            login: self.login.clone(),
+            is_https_only: self.is_https_only,
+            ..named.clone()
+        };
+        if own.own_login().is_none() && named.login.is_some() {
+            own.login = named.login;
+        }
+        Ok(own)
+    }
+}
+
+fn is_ssh(url: &str) -> bool {
+    url.starts_with(SSH) || !url.contains("://")
 }
 
 fn text(secret: &[u8]) -> Result<&str, &'static str> {
@@ -133,6 +169,18 @@ mod tests {
         ] {
             let error = Repository::of_source(address).unwrap_err().to_string();
             assert!(!error.contains("hidden"), "{error}");
+        }
+    }
+
+    #[test]
+    fn further_places_are_of_the_kind_of_the_address() {
+        let is_valid = |address, place: &str| {
+            let own = Repository::of_source(address).unwrap();
+            own.login_places(&[place.to_owned()]).is_ok()
+        };
+        assert!(is_valid("https://h/a", "https://h") && is_valid("git@h:a/b", "git@h:a/"));
+        for place in ["h/a", "git@h:a", "https://me:word@h/a", "https://h/a#main"] {
+            assert!(!is_valid("https://h/a", place), "{place}");
         }
     }
 

@@ -29,6 +29,7 @@ fn source() -> Source {
             interval: 2,
             max_size: 3,
             known_hosts: "key".into(),
+            login_for: Vec::new(),
         },
         is_paused: true,
         request: Some(Request::Forced),
