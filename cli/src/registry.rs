@@ -44,7 +44,7 @@ pub async fn pin_image(
     let found: Distribution = match session.client.get_with(&path, &[], headers).await {
         Ok(found) => found,
         Err(error @ (Error::Connect(_) | Error::Silent(_))) => return Err(error),
-        Err(_) => return Ok(Some(not_accessible(&image))),
+        Err(error) => return Ok(Some(format!("{}{error}\n", not_accessible(&image)))),
     };
     let digest = found.descriptor().digest();
     if !image.contains('@') && !digest.is_empty() {

@@ -39,8 +39,11 @@ whole! {
     }
     /// Response of `GET /wsw/login`.
     LoginOptions { authority: String = "Authority", audience: String = "Audience", clients: Vec<LoginClient> = "Clients" }
-    /// A client for the device flow.
-    LoginClient { issuer: String = "Issuer", issuer_ca: String = "IssuerCA", client_id: String = "ClientID" }
+    /// A client for the device flow, with the names of the claims that its users need.
+    LoginClient {
+        issuer: String = "Issuer", issuer_ca: String = "IssuerCA", client_id: String = "ClientID",
+        claims: Vec<String> = "Claims",
+    }
     /// One line of the audit log. The line before an action and the one with its outcome have the same id.
     AuditRecord {
         time: String = "time", id: String = "id", node: String = "node", user: String = "user",

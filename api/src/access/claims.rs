@@ -4,9 +4,11 @@
 
 use crate::error::{Error, Result};
 use crate::time::{HOUR, Nanos, SECOND, Time};
+use crate::volume::cut;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::IpAddr;
 
 /// Lifetime of the certificate of a job, and of a person.
@@ -14,17 +16,27 @@ const JOB_LIFETIME: Nanos = HOUR;
 const PERSON_LIFETIME: Nanos = 12 * HOUR;
 /// Seconds by which the clocks of an issuer and a manager may differ.
 const LEEWAY_SECONDS: f64 = 60.0;
-/// Claims that say nothing about who has a token.
-const GENERAL: [&str; 8] = [
+/// Claims that say nothing about who has a token: anybody can have a branch `main`.
+const GENERAL: [&str; 16] = [
     "aud",
     "azp",
     "email_verified",
+    "environment",
+    "event_name",
     "exp",
     "iat",
     "iss",
     "nbf",
+    "pipeline_source",
+    "ref",
+    "ref_path",
+    "ref_protected",
+    "ref_type",
+    "runner_environment",
     "typ",
 ];
+/// Claims that name the client which has asked for a token. Access tokens (RFC 9068) use the second.
+const PARTIES: [&str; 2] = ["azp", "client_id"];
 /// Size of all texts of a login, with the certificates of its issuer.
 const MAX_BYTES: usize = 32 << 10;
 
@@ -45,6 +57,41 @@ pub struct Login {
 /// Content of a token.
 #[derive(Debug, Clone, Default, PartialEq, Deserialize)]
 pub struct Claims(Map<String, Value>);
+
+/// Why a token does not stand for a user. A later variant is closer to a login.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Mismatch {
+    Value,
+    /// The name of a claim.
+    Missing(String),
+    OtherClient,
+    OtherAudience,
+    UnverifiedEmail,
+    NoBranch,
+    UserExpired,
+}
+
+/// Everybody with an account at the issuer can read this, so it has no name of a user and no value of a claim.
+impl fmt::Display for Mismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const LACKS: &str = "it lacks the claims of every user";
+        f.write_str(match self {
+            Self::Value => LACKS,
+            Self::Missing(name) => return write!(f, "{LACKS}, and has no claim {name} at all"),
+            Self::OtherClient => {
+                "it was issued to another client; a user trusts one with --claim azp=CLIENT"
+            }
+            Self::OtherAudience => {
+                "it is for another audience too; a user trusts one with --claim aud=AUDIENCE"
+            }
+            Self::UnverifiedEmail => {
+                "the issuer has not verified its email address: email_verified is not true"
+            }
+            Self::NoBranch => "its ref is no branch; a user for tags needs --claim ref_type=tag",
+            Self::UserExpired => "its user has expired; an administrator runs wsw user renew",
+        })
+    }
+}
 
 impl Login {
     pub(super) fn check(&self) -> Result<()> {
@@ -109,15 +156,52 @@ impl Login {
         claims.text("iss") == self.issuer && claims.has("aud", &self.audience)
     }
 
-    /// True if a token stands for the user. With many issuers anybody can enter an address of mail, so it
-    /// counts only if it is verified.
-    pub fn accepts(&self, claims: &Claims) -> bool {
-        self.is_meant_by(claims)
-            && self
-                .claims
-                .iter()
-                .all(|(name, value)| claims.has(name, value))
-            && (!self.claims.contains_key("email") || claims.has("email_verified", "true"))
+    /// Checks that a token stands for the user.
+    pub fn accept(&self, claims: &Claims) -> Result<(), Mismatch> {
+        let has_other = |(name, value): (&String, &String)| {
+            claims.0.contains_key(name) && !claims.has(name, value)
+        };
+        if !self.is_meant_by(claims) || self.claims.iter().any(has_other) {
+            return Err(Mismatch::Value);
+        }
+        if let Some(name) = self.claims.keys().find(|it| !claims.0.contains_key(*it)) {
+            return Err(Mismatch::Missing(name.clone()));
+        }
+        self.check_client(claims)?;
+        // With many issuers anybody can enter an address.
+        if self.claims.contains_key("email") && !claims.has("email_verified", "true") {
+            return Err(Mismatch::UnverifiedEmail);
+        }
+        // GitLab's `ref` is a short name, and who may push a tag can call it like a protected branch.
+        let is_short = (self.claims.get("ref")).is_some_and(|it| !it.starts_with("refs/"));
+        let names_kind = ["ref_type", "ref_path"].map(|it| self.claims.contains_key(it));
+        let is_tag = !["", "branch"].contains(&claims.text("ref_type"))
+            || claims.text("ref_path").starts_with("refs/tags/");
+        match is_short && is_tag && !names_kind.contains(&true) {
+            true => Err(Mismatch::NoBranch),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses a token that another application has got too, and could log in with (OpenID Connect Core, 3.1.3.7).
+    fn check_client(&self, claims: &Claims) -> Result<(), Mismatch> {
+        let is_trusted = |name: &str, value: &Value| {
+            let named = self.claims.get(name);
+            *value == self.audience || named.is_some_and(|it| value == it)
+        };
+        let party = PARTIES
+            .iter()
+            .find_map(|it| Some((*it, claims.0.get(*it)?)));
+        let mut audiences = (claims.0.get("aud").and_then(Value::as_array).into_iter()).flatten();
+        let is_shared = audiences.any(|it| !is_trusted("aud", it));
+        match party {
+            // Some issuers list all clients of a project, but only the party gets the token.
+            Some((name, party)) if is_trusted(name, party) => Ok(()),
+            // For a job the party is its own account, which has asked for this swarm alone.
+            Some(_) if self.is_for_people || is_shared => Err(Mismatch::OtherClient),
+            None if is_shared => Err(Mismatch::OtherAudience),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -125,6 +209,12 @@ impl Claims {
     /// Returns a claim that is a text; otherwise an empty one.
     pub fn text(&self, name: &str) -> &str {
         self.0.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Describes whom it is from and for, for an error.
+    pub fn parties(&self) -> String {
+        let shown = |name: &str| cut(&self.0.get(name).unwrap_or(&Value::Null).to_string());
+        format!("issuer {} and audience {}", shown("iss"), shown("aud"))
     }
 
     /// True if the claim is this value, or a list with it.
@@ -141,13 +231,20 @@ impl Claims {
         }
     }
 
-    pub fn check_time(&self, now: Time) -> Result<()> {
+    /// Checks what every ID token must have.
+    pub fn check(&self, now: Time) -> Result<()> {
         let now = (now.0 / SECOND) as f64;
         let time = |name: &str| self.0.get(name).and_then(Value::as_f64);
-        let why = match (time("exp"), time("nbf")) {
-            (None, _) => "it has no claim exp",
-            (Some(end), _) if end + LEEWAY_SECONDS < now => "it has expired",
-            (_, Some(start)) if start - LEEWAY_SECONDS > now => "it is not valid yet",
+        let is_ahead = |name| time(name).is_some_and(|start| start - LEEWAY_SECONDS > now);
+        let why = match time("exp") {
+            None => "it has no claim exp",
+            Some(end) if end + LEEWAY_SECONDS < now => "it has expired",
+            _ if is_ahead("nbf") || is_ahead("iat") => {
+                "it is not valid yet; compare the clocks of the issuer and the manager"
+            }
+            _ if self.text("sub").is_empty() => "it has no claim sub",
+            // Issuers sign the notice of a logout with the same key, for the same audience.
+            _ if self.0.contains_key("events") => "it is the notice of an event",
             _ => return Ok(()),
         };
         Err(Error::unauthenticated(format!("ID token: {why}")))
@@ -169,7 +266,7 @@ mod tests {
     }
 
     fn claims(more: &Value) -> Claims {
-        let mut all = json!({"iss": "https://ci.example.com", "aud": ["x", "swarm"]});
+        let mut all = json!({"iss": "https://ci.example.com", "aud": ["swarm"], "sub": "s"});
         all.as_object_mut()
             .unwrap()
             .extend(more.as_object().cloned().unwrap());
@@ -189,7 +286,7 @@ mod tests {
             (json!({"id": "74", "iss": "https://ci.example.com/"}), false),
         ] {
             assert_eq!(
-                login("id", "74").accepts(&claims(&more)),
+                login("id", "74").accept(&claims(&more)).is_ok(),
                 is_accepted,
                 "{more}"
             );
@@ -197,24 +294,63 @@ mod tests {
     }
 
     #[test]
+    fn tokens_of_other_clients_are_refused() {
+        let both = ["wiki", "swarm"];
+        for (more, for_job, for_person) in [
+            (json!({"azp": "swarm"}), true, true),
+            (json!({"aud": both, "azp": "swarm"}), true, true),
+            (json!({"aud": both, "azp": "wiki"}), false, false),
+            (json!({"aud": both}), false, false),
+            (json!({"azp": "wiki"}), true, false),
+            (json!({"client_id": "wiki"}), true, false),
+        ] {
+            let is_accepted = |is_for_people| {
+                let own = Login {
+                    is_for_people,
+                    ..login("sub", "s")
+                };
+                own.accept(&claims(&more)).is_ok()
+            };
+            let found = (is_accepted(false), is_accepted(true));
+            assert_eq!(found, (for_job, for_person), "{more}");
+        }
+        let shared = claims(&json!({"aud": both}));
+        assert_eq!(login("aud", "wiki").accept(&shared), Ok(()));
+    }
+
+    #[test]
+    fn a_short_ref_means_a_branch() {
+        let token = |kind: &str| claims(&json!({"ref": "main", "ref_type": kind}));
+        let mut own = login("ref", "main");
+        assert_eq!(own.accept(&token("branch")), Ok(()));
+        assert_eq!(own.accept(&token("tag")), Err(Mismatch::NoBranch));
+        own.claims.insert("ref_type".into(), "tag".into());
+        assert_eq!(own.accept(&token("tag")), Ok(()));
+    }
+
+    #[test]
     fn mail_addresses_must_be_verified() {
-        let accepts = |more| login("email", "a@b").accepts(&claims(&more));
+        let accepts = |more| login("email", "a@b").accept(&claims(&more)).is_ok();
         assert!(accepts(json!({"email": "a@b", "email_verified": true})));
         assert!(!accepts(json!({"email": "a@b"})));
     }
 
     #[test]
     fn tokens_need_an_end_in_the_future() {
-        let check = |more| claims(&more).check_time(Time(1_000 * SECOND)).is_ok();
+        let check = |more| claims(&more).check(Time(1_000 * SECOND)).is_ok();
         assert!(check(json!({"exp": 1_100})));
         assert!(!check(json!({"exp": 900})) && !check(json!({"exp": "1100"})));
         assert!(!check(json!({"exp": 2_000, "nbf": 1_100})));
+        assert!(!check(json!({"exp": 2_000, "iat": 1_100})));
+        assert!(!check(json!({"exp": 2_000, "sub": ""})));
+        assert!(!check(json!({"exp": 2_000, "events": {}})));
     }
 
     #[test]
     fn a_login_needs_a_specific_claim_and_tls() {
         assert!(login("id", "74").check().is_ok());
         assert!(login("aud", "swarm").check().is_err());
+        assert!(login("ref", "main").check().is_err());
         assert!(Login::is_safe_url("http://127.0.0.1:9/x"));
         for url in [
             "http://example.com",

@@ -10,7 +10,7 @@ mod images;
 mod name;
 mod user;
 
-pub use claims::{Claims, Login};
+pub use claims::{Claims, Login, Mismatch};
 pub use grant::{Grant, Grants, MAX_GRANTS, command};
 pub use images::{BuildRules, ImageRules};
 pub use name::{Kind, Name, nearest_stack};

@@ -39,10 +39,17 @@ pub async fn run(_: Session, matches: Matches) -> Result<(), Error> {
     let manager = connect(&url, digest).await?;
     let options = LoginOptions::decode(manager.get(&url).await?.accepted()?);
     let token = match matches.text("id-token-file") {
-        Some(path) => read_token(path)?,
+        Some(path) => read_secret("id-token-file", path)?,
         None => {
             let client = choose(&options.clients, matches.text("client-id"))?;
-            device::id_token(client, matches.text_or("scope", device::SCOPE)).await?
+            let flag = "client-secret-file";
+            let secret = matches.text(flag).map(|path| read_secret(flag, path));
+            device::id_token(
+                client,
+                matches.text("scope"),
+                secret.transpose()?.as_deref(),
+            )
+            .await?
         }
     };
     let key = Key::new()?;
@@ -83,14 +90,14 @@ async fn connect(url: &str, digest: &str) -> Result<Http, Error> {
     client(verifier)
 }
 
-fn read_token(path: &str) -> Result<String, Error> {
+fn read_secret(flag: &str, path: &str) -> Result<String, Error> {
     let read = match path {
         "-" => text_file::read_from(std::io::stdin()),
         path => text_file::read(path),
     };
-    let text = read.map_err(|why| Error::Plain(format!("--id-token-file {path}: {why}")))?;
+    let text = read.map_err(|why| Error::Plain(format!("--{flag} {path}: {why}")))?;
     match text.trim() {
-        "" => Err(Error::Plain(format!("--id-token-file {path}: it is empty"))),
+        "" => Err(Error::Plain(format!("--{flag} {path}: it is empty"))),
         token => Ok(token.to_owned()),
     }
 }

@@ -40,11 +40,18 @@ const LOGIN: &[Flag] = &[
     Flag::string("ca", "Digest of the swarm's authority for users: sha256:…"),
     Flag::string("client-id", "Client for the device flow, among several"),
     Flag::string(
+        "client-secret-file",
+        "File with the client's secret, if the issuer demands one",
+    ),
+    Flag::string(
         "id-token-file",
         "Read an ID token from this file, or - for standard input",
     ),
     Flag::string("name", "Name of the context (default: that of the host)"),
-    Flag::string("scope", "Scopes for the device flow").default(device::SCOPE),
+    Flag::string(
+        "scope",
+        "Scopes for the device flow (default: openid email profile, and those of the users' claims)",
+    ),
     Flag::string("user", "User, if the token fits several"),
 ];
 

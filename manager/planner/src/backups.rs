@@ -260,19 +260,13 @@ pub(crate) fn credentials_of<'a>(view: &'a Store, name: &str) -> Result<&'a Payl
 mod tests {
     use super::*;
     use crate::fixture::World;
-    use wsw_api::control::Write;
-    use wsw_api::payload::PayloadSpec;
 
     #[test]
     fn a_servers_login_does_not_follow_a_backup_to_another() {
         let mut world = World::latest(1);
         let login = "RESTIC_PASSWORD=p\nRESTIC_REST_USERNAME=u";
-        for (name, content) in [("login", login), ("password", "p")] {
-            let mut spec = PayloadSpec::default();
-            (spec.annotations.name, spec.data) = (name.into(), PayloadData::new(content.into()));
-            let (kind, spec) = (PayloadKind::Secret, spec.into());
-            world.write(Write::CreatePayload { kind, spec }).unwrap();
-        }
+        world.create_secret("login", login, &[]);
+        world.create_secret("password", "p", &[]);
         for (secret, url, is_used) in [
             ("login", "rest:https://a.test/other/db", true),
             ("login", "/mnt/db", true),

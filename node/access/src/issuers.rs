@@ -108,8 +108,14 @@ async fn fetch(login: &Login) -> Result<Vec<Key>, String> {
     let base = login.issuer.trim_end_matches('/');
     let found: Discovery =
         get(&client, &format!("{base}/.well-known/openid-configuration")).await?;
-    if found.issuer != login.issuer || !Login::is_safe_url(&found.jwks_uri) {
-        return Err("its configuration names another issuer, or keys without HTTPS".into());
+    if found.issuer != login.issuer {
+        let named = wsw_api::volume::cut(&found.issuer);
+        return Err(format!(
+            "it calls itself {named:?}, and --issuer must be the same"
+        ));
+    }
+    if !Login::is_safe_url(&found.jwks_uri) {
+        return Err("its jwks_uri is not HTTPS".into());
     }
     Ok(get::<Keys>(&client, &found.jwks_uri).await?.keys)
 }
@@ -118,7 +124,7 @@ async fn get<T: DeserializeOwned>(client: &reqwest::Client, url: &str) -> Result
     let response = client.get(url).header("user-agent", "wsw").send().await;
     let mut response = response
         .and_then(reqwest::Response::error_for_status)
-        .map_err(describe)?;
+        .map_err(|error| format!("{url}: {}", describe(error)))?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(describe)? {
         body.extend_from_slice(&chunk);

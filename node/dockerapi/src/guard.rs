@@ -7,7 +7,7 @@ use crate::access::Client;
 use crate::call::{Call, MAX_JSON_BYTES};
 use crate::error::ApiError;
 use crate::routes::ownership;
-use crate::rule::{Object, Rule, Scope};
+use crate::rule::{Object, Rule, Scope, searched_kind};
 use axum::body::Body;
 use wsw_api::access::{Grant, Kind, Name, Role, User, nearest_stack, stack_of};
 use wsw_engine_types::exec::ExecConfig;
@@ -40,7 +40,14 @@ pub async fn admit(call: &mut Call, (pattern, rule): (&str, Rule)) -> Result<(),
             let user = whole.current_user(id, call.backend.now())?;
             call.user = Some(user.clone());
             let what = rule.action.unwrap_or("this request");
-            rule.role.map_or(Ok(()), |role| user.require(role, what))?;
+            let allowed = rule.role.map_or(Ok(()), |role| user.require(role, what));
+            if let (Err(why), Some(kind)) = (&allowed, searched_kind(pattern)) {
+                let (name, why) = (&call.name, &why.message);
+                return Err(ApiError::not_found(format!(
+                    "No such {kind}: {name} ({why})"
+                )));
+            }
+            allowed?;
             is_hidden = object.is_some_and(|it| !user.has_stack(it.stack.as_deref()));
             if is_hidden {
                 call.trail.mark_hidden();

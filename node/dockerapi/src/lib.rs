@@ -60,6 +60,6 @@ pub use negotiate::{ApiVersion, NEWEST, OLDEST};
 pub use route_table::rules;
 pub use router::{discovery_router, router};
 pub use routes::ownership::admit_build;
-pub use rule::{Rule, Scope};
+pub use rule::{Rule, Scope, searched_kind};
 pub use server::{PeerServer, serve, serve_source};
 pub use user_server::serve_users;

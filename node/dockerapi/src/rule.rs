@@ -16,6 +16,16 @@ pub struct Rule {
     pub action: Option<&'static str>,
 }
 
+/// Returns the kind of object of a route that `inspect` tries for every name, and that not every role may use.
+/// Clients stop at a refusal, so for the other roles these find nothing.
+pub fn searched_kind(pattern: &str) -> Option<&'static str> {
+    match pattern {
+        "/images/{*}/json" => Some("image"),
+        "/plugins/{*}/json" => Some("plugin"),
+        _ => None,
+    }
+}
+
 /// The way to the stack of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {

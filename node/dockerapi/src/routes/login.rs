@@ -5,11 +5,11 @@
 use super::users;
 use crate::call::{self, Call};
 use crate::error::Answer;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use wsw_access::{Identity, Issuers, Token};
 use wsw_api::Error;
-use wsw_api::access::{Login, User};
+use wsw_api::access::{Login, Mismatch, User};
 use wsw_engine_types::access::{LoginClient, LoginOptions, LoginRequest};
 
 /// Size of a request: a token with many groups has some kilobytes.
@@ -21,21 +21,26 @@ static ISSUERS: LazyLock<Issuers> = LazyLock::new(Issuers::default);
 pub async fn options(call: Call) -> Answer {
     let store = call.backend.known().await?;
     let logins = store.users().filter_map(|user| user.login.as_ref());
-    let clients = logins
-        .filter(|it| it.is_for_people)
-        .map(|it| (&it.issuer, &it.issuer_ca, &it.audience));
-    let client = |(issuer, ca, id): (&String, &String, &String)| LoginClient {
-        issuer: issuer.clone(),
-        issuer_ca: ca.clone(),
-        client_id: id.clone(),
-    };
+    let mut clients = BTreeMap::<_, BTreeSet<&String>>::new();
+    for login in logins.filter(|it| it.is_for_people) {
+        let client = (&login.issuer, &login.issuer_ca, &login.audience);
+        clients
+            .entry(client)
+            .or_default()
+            .extend(login.claims.keys());
+    }
+    let clients = clients
+        .into_iter()
+        .map(|((issuer, ca, id), claims)| LoginClient {
+            issuer: issuer.clone(),
+            issuer_ca: ca.clone(),
+            client_id: id.clone(),
+            claims: claims.into_iter().cloned().collect(),
+        });
     call::ok(&LoginOptions {
         authority: users::access(&store)?.0.authority.clone(),
         audience: users::audience(&store),
-        clients: BTreeSet::from_iter(clients)
-            .into_iter()
-            .map(client)
-            .collect(),
+        clients: clients.collect(),
     })
 }
 
@@ -52,23 +57,28 @@ pub async fn exchange(mut call: Call) -> Answer {
         .filter(|it| it.1.is_meant_by(&token.claims))
         .collect();
     let is_asked = |user: &User| request.user.as_ref().is_none_or(|name| *name == user.name);
-    let fitting = meant.iter().filter(|(user, login)| {
-        is_asked(user) && !user.has_expired(now) && login.accepts(&token.claims)
-    });
-    let fitting: Vec<_> = fitting.collect();
-    let Some(&(_, login)) = fitting.first().copied().or(meant.first()) else {
-        let audience = users::audience(&store);
-        let why =
-            format!("no user has its issuer and audience; the audience for jobs is {audience}");
-        return Err(refused(why).into());
+    let (mut fitting, mut closest) = (Vec::new(), Mismatch::Value);
+    for &(user, login) in meant.iter().filter(|(user, _)| is_asked(user)) {
+        match login.accept(&token.claims) {
+            Ok(()) if user.has_expired(now) => closest = Mismatch::UserExpired,
+            Ok(()) => fitting.push((user, login)),
+            Err(mismatch) => closest = closest.max(mismatch),
+        }
+    }
+    let Some(&(_, login)) = fitting.first().or(meant.first()) else {
+        let (parties, audience) = (token.claims.parties(), users::audience(&store));
+        return Err(refused(format!(
+            "no user has its {parties}; both must match exactly, and the audience for jobs is {audience}"
+        ))
+        .into());
     };
     ISSUERS.verify(login, &token).await?;
     let subject = token.claims.text("sub");
     call.trail.set_user("", subject);
-    token.claims.check_time(now)?;
+    token.claims.check(now)?;
     let user = match fitting[..] {
         [(user, _)] => user,
-        [] => return Err(refused("it lacks the claims of every user".into()).into()),
+        [] => return Err(refused(closest.to_string()).into()),
         _ => {
             let names: Vec<&str> = fitting.iter().map(|(user, _)| user.name.as_str()).collect();
             return Err(

@@ -124,7 +124,9 @@ fn a_job_exchanges_only_a_valid_token() {
     for (key, value, words) in [
         ("exp", json!(1), "expired"),
         ("aud", json!("wsw:other"), "audience"),
-        ("iss", json!("https://127.0.0.1:1"), "issuer"),
+        ("aud", json!([audience, "wiki"]), "another audience"),
+        ("iss", json!("https://127.0.0.1:1/"), "https://127.0.0.1:1/"),
+        ("ref_type", json!("tag"), "no branch"),
         ("project_id", json!(75), "claims"),
         ("ref", Value::Null, "claims"),
     ] {

@@ -6,7 +6,7 @@ use crate::harness::team::Requests;
 use crate::harness::{Response, Root, overlay::tun, require, until};
 use serde_json::json;
 use wsw_api::access::Role;
-use wsw_dockerapi::{Rule, Scope, rules};
+use wsw_dockerapi::{Rule, Scope, rules, searched_kind};
 
 struct Case<'a> {
     team: &'a Team,
@@ -100,6 +100,7 @@ impl Case<'_> {
         let is_foreign = is_restricted && stack == "blog" && self.rule.role.is_some();
         let is_right = match scope {
             _ if role.is_none() && self.rule.role.is_some() => status == 401,
+            _ if role < self.rule.role && searched_kind(self.pattern).is_some() => status == 404,
             _ if role < self.rule.role => status == 403,
             // The client has chosen the name of these.
             Scope::Body | Scope::Stack | Scope::AnyVolume | Scope::AnyStore if is_foreign => {
