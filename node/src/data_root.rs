@@ -16,7 +16,7 @@ use wsw_settings::Paths;
 
 /// Version of the directory's layout that this build writes and the newest that it reads. It is
 /// raised whenever the previous release would misread a record or could not take over from the shims.
-const FORMAT: u32 = 2;
+const FORMAT: u32 = 3;
 /// File in a data root that had format 1, whose versions left published ports to the firewall.
 pub(crate) const FROM_FORMAT_1: &str = "from-format-1";
 /// Entries of the data root and of the exec root that 0.1.0 and 0.2.0 left open to other users.
@@ -111,7 +111,9 @@ fn check_format(root: &Path) -> Result<()> {
             Ok(FORMAT) => Ok(()),
             // Older records are read as they are. The number changes before the first new one is written.
             Ok(found) if found < FORMAT => {
-                write_synced(&root.join(FROM_FORMAT_1), b"")?;
+                if found == 1 {
+                    write_synced(&root.join(FROM_FORMAT_1), b"")?;
+                }
                 write_synced(&path, format!("{FORMAT}\n").as_bytes())
             }
             Ok(found) => bail!(
@@ -189,6 +191,18 @@ mod tests {
             fs::read_to_string(dir.path().join("format")).unwrap(),
             "99\n"
         );
+    }
+
+    #[test]
+    fn raises_an_older_format_and_marks_only_the_first() {
+        for (older, is_marked) in [("1\n", true), ("2\n", false)] {
+            let dir = tempfile::tempdir().unwrap();
+            fs::write(dir.path().join("format"), older).unwrap();
+            check_format(dir.path()).unwrap();
+            let raised = fs::read_to_string(dir.path().join("format")).unwrap();
+            assert_eq!(raised, format!("{FORMAT}\n"));
+            assert_eq!(dir.path().join(FROM_FORMAT_1).exists(), is_marked);
+        }
     }
 
     #[test]

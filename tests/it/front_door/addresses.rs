@@ -312,7 +312,7 @@ fn job_moves_a_routed_address() {
 }
 
 #[test]
-fn worker_of_the_last_release_serves_what_it_can() {
+fn worker_without_floating_addresses_serves_what_it_can() {
     require!(Root, Version::V0_3.has_binary());
     let site = Site::with_outside(1, Kind::Wasm);
     let release = Release::empty(Version::V0_3);

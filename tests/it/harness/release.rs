@@ -23,6 +23,7 @@ pub enum Version {
     V0_1,
     V0_2,
     V0_3,
+    V0_4,
 }
 
 impl Version {
@@ -32,6 +33,7 @@ impl Version {
             Self::V0_1 => "d232055",
             Self::V0_2 => "212c550",
             Self::V0_3 => "8863677",
+            Self::V0_4 => "baaaabb",
         }
     }
 
@@ -59,6 +61,15 @@ impl Version {
         match self {
             Self::V0_1 | Self::V0_2 => "0.1.0",
             Self::V0_3 => "0.3.0",
+            Self::V0_4 => "0.4.0",
+        }
+    }
+
+    /// Format of the data roots that it writes.
+    pub fn format(self) -> u32 {
+        match self {
+            Self::V0_1 | Self::V0_2 => 1,
+            Self::V0_3 | Self::V0_4 => 2,
         }
     }
 
@@ -66,7 +77,7 @@ impl Version {
     pub fn continued_encodings(self) -> &'static [Encoding] {
         match self {
             Self::V0_1 | Self::V0_2 => &SWITCHED,
-            Self::V0_3 => &[Encoding::Numbered],
+            Self::V0_3 | Self::V0_4 => &[Encoding::Numbered],
         }
     }
 

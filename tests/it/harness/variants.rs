@@ -75,7 +75,8 @@ macro_rules! for_each_release {
     (@ $has:ident, [$($test:ident)*], [$($long:ident)*]) => {
         $crate::harness::for_each_release!(@ v0_1, V0_1, $has, [$($test)*], [$($long)*]);
         $crate::harness::for_each_release!(@ v0_2, V0_2, $has, [$($test)*], [$($long)*]);
-        $crate::harness::for_each_release!(@ v0_3, V0_3, $has, [$($test)* $($long)*], []);
+        $crate::harness::for_each_release!(@ v0_3, V0_3, $has, [$($test)*], [$($long)*]);
+        $crate::harness::for_each_release!(@ v0_4, V0_4, $has, [$($test)* $($long)*], []);
     };
     (has_binary: long: $long:ident) => { $crate::harness::for_each_release!(@ has_binary, [], [$long]); };
     (long: $($long:ident),+) => { $crate::harness::for_each_release!(; long: $($long),+); };

@@ -1,6 +1,6 @@
-//! A released version that is started after this one. It refuses a data root of a later format, does
-//! not manage a swarm of a later feature level, and harms nothing. The steps for a downgrade in
-//! `docs/operate/upgrades.md` keep the current files of named volumes.
+//! A released version that is started after this one. It refuses a data root of a later format, and
+//! harms nothing. The steps for a downgrade in `docs/operate/upgrades.md` keep the current files of
+//! named volumes.
 
 use crate::harness::{
     Cluster, Net, Node, Release, Setup, Version, Workload, for_each_release, run, until_value,
@@ -26,14 +26,7 @@ fn a_release_refuses_an_upgraded_data_root(version: Version) {
     let mut node = release.start(&net, 1, Some(&binary));
     let mut released = node.daemon_command();
     node.terminate();
-    assert_eq!(
-        format(),
-        if version < Version::V0_3 {
-            "1\n"
-        } else {
-            "2\n"
-        }
-    );
+    assert_eq!(format(), format!("{}\n", version.format()));
     node.restart_upgraded();
     until_value(
         "the feature level to rise",
@@ -43,17 +36,13 @@ fn a_release_refuses_an_upgraded_data_root(version: Version) {
     node.line("swarm join-token --rotate worker").ok();
     node.terminate();
 
-    if version < Version::V0_3 {
-        let message = run(&mut released).failed();
-        let reason = "has format 2, this wsw reads up to 1: run a newer wsw, nothing was changed";
-        assert!(message.contains(reason), "{message}");
-    } else {
-        node.restart_as(&binary);
-        let message = node.line("service ls").failed();
-        assert!(message.contains("too old for a manager"), "{message}");
-        node.terminate();
-    }
-    assert_eq!(format(), "2\n");
+    let message = run(&mut released).failed();
+    let reason = format!(
+        "has format 3, this wsw reads up to {}: run a newer wsw, nothing was changed",
+        version.format()
+    );
+    assert!(message.contains(&reason), "{message}");
+    assert_eq!(format(), "3\n");
     node.restart_upgraded();
     assert!(node.line("service ls").ok().contains("hello"));
 }

@@ -64,7 +64,7 @@ impl ReleaseOutput {
                 let tasks = self.rows("service ps tick").into_iter();
                 tasks.map(|row| row[0].clone()).collect()
             }
-            Version::V0_2 | Version::V0_3 => {
+            _ => {
                 let names = self.output("ps -a").split_whitespace();
                 let slots = names.filter_map(|name| name.strip_prefix("tick.")?.split_once('.'));
                 slots.map(|(_, id)| id.to_owned()).collect()
@@ -220,7 +220,7 @@ fn same_logs(node: &Node, version: Version, tasks: &[String]) {
         let expected: String = (1..=printed.lines().count())
             .map(|number| match version {
                 Version::V0_1 => format!("tick {number}\n"),
-                Version::V0_2 | Version::V0_3 => "tick\n".to_owned(),
+                _ => "tick\n".to_owned(),
             })
             .collect();
         assert_eq!(printed, expected, "{task}");
@@ -317,11 +317,27 @@ fn same_objects(node: &Node, recorded: &ReleaseOutput) {
     same_table(node, recorded, "service ls", true);
     match recorded.version {
         Version::V0_1 => same_table(node, recorded, "network ls", false),
-        Version::V0_2 | Version::V0_3 => same_payloads(node, recorded),
+        _ => same_payloads(node, recorded),
     }
     if recorded.version >= Version::V0_3 {
         same_stack(node, recorded);
     }
+    if recorded.version >= Version::V0_4 {
+        same_team(node, recorded);
+    }
+}
+
+/// Users, grants, the paused source, the audit log, and the settings for alerts and backups.
+fn same_team(node: &Node, recorded: &ReleaseOutput) {
+    for command in ["user ls", "stack grants", "source ls"] {
+        same_table(node, recorded, command, true);
+    }
+    same_table(node, recorded, "audit", false);
+    let labels = node.json("/swarm")["Spec"]["Labels"].clone();
+    assert_eq!(labels["wsw.volume.backup.to"], "/srv/backups/swarm");
+    assert_eq!(labels["wsw.volume.backup.secret"], "backup_keys");
+    let alerts = node.line("config inspect --pretty wsw-alerts").ok();
+    assert!(alerts.contains("secret: hook"), "{alerts}");
 }
 
 /// The releases of the stack, its route with the authority, the claims and the store.
@@ -336,7 +352,9 @@ fn same_stack(node: &Node, recorded: &ReleaseOutput) {
         ("volume ls --cluster", &[0, 1, 3, 4, 5]),
     ] {
         let chosen = |rows: Vec<Vec<String>>| -> Vec<_> {
-            let of = |row: &Vec<String>| columns.map(|column| row.get(column).cloned());
+            // A status ends with the age of a standby's copy.
+            let timeless = |text: &String| text.split(", ").next().map(str::to_owned);
+            let of = |row: &Vec<String>| columns.map(|column| row.get(column).and_then(timeless));
             rows.iter().map(of).collect()
         };
         let expected = chosen(recorded.rows(command));
@@ -436,6 +454,10 @@ impl Opened {
         }
         if self.recorded.version >= Version::V0_3 {
             stack_goes_on(nodes);
+        }
+        if self.recorded.version >= Version::V0_4 {
+            let page = exec_in(nodes, "blog_notes", &["cat", "/data/index.html"]);
+            assert_eq!(page, "note\n");
         }
     }
 }

@@ -80,7 +80,7 @@ fn old_workers_keep_their_volume_until_their_upgrade(version: Version) {
     let mut cluster = Workload::Container.database_on(Cluster::with_workers(old), &[]);
     let running = cluster.manager.wait_running("db", 1);
     let command = format!("volume move data {}", cluster.workers[1].id());
-    // Workers of 0.3 move volumes without an upgrade.
+    // Workers from 0.3 on move volumes without an upgrade.
     let upgrades = ["unconfirmed", "ready"].into_iter();
     for (at, words) in upgrades.filter(|_| version < Version::V0_3).enumerate() {
         cluster.manager.wait_claims("{{.Status}}", words);
