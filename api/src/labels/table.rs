@@ -253,7 +253,7 @@ labels! {
         BLOBSTORE = "wsw.wasm.blobstore": Text("a volume");
         /// Clients whose `X-Forwarded-*` headers the guest gets.
         TRUSTED_PROXIES = "wsw.wasm.trusted-proxies": Addresses;
-        /// Tasks that share a process: any of the node, those of one service, or none.
+        /// Tasks that share a process: those of one stack, those of one service, or none.
         GROUP = "wsw.wasm.group": Choice(&["shared", "service", "own"]), default: "shared";
         /// Begins each connection to a socket server with a PROXY header, which has the client's address.
         PROXY_PROTOCOL = "wsw.ingress.proxy-protocol": Choice(&["v2"]);

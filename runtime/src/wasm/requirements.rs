@@ -4,6 +4,7 @@
 
 use super::shim::{Group, Requirements};
 use crate::executor::TaskRequest;
+use wsw_api::access::stack_of;
 use wsw_api::labels::{self, WasmLabels};
 use wsw_api::shim::{Kind, Network};
 
@@ -20,7 +21,9 @@ pub(super) fn for_task(
         _ if opens_directories || request.spec.container.labels.contains_key(labels::SQLITE) => {
             Group::Own(request.task)
         }
-        labels::ShimGroup::Shared => Group::Shared,
+        // A guest that breaks out of wasmtime reads the secrets of all tasks in its process.
+        labels::ShimGroup::Shared => stack_of(&request.service_labels)
+            .map_or(Group::Shared, |stack| Group::Stack(stack.to_owned())),
         labels::ShimGroup::Service => Group::Service(request.service),
         labels::ShimGroup::Own => Group::Own(request.task),
     };

@@ -1,7 +1,8 @@
 //! Isolation of Wasm shims as the kernel and the node report it, and the cgroups of shims.
 
-use crate::harness::{Node, Prerequisite, require, until, until_value};
+use crate::harness::{Node, Prerequisite, guest, require, until, until_value};
 use crate::strict::sandbox::{Fixture, status};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 #[test]
@@ -59,6 +60,30 @@ fn the_node_reports_the_isolation() {
         ground.node.log().contains(inspected.trim()),
         "the daemon's log says it too"
     );
+}
+
+#[test]
+fn each_stack_has_a_shim_of_its_own() {
+    let mut node = Node::swarm();
+    let shim = |node: &Node, name: &str| {
+        let label = name.split_once('_').map(|parts| parts.0);
+        let label = label.map(|stack| format!("-l com.docker.stack.namespace={stack} "));
+        let (label, program) = (label.unwrap_or_default(), guest("hello_http"));
+        let create = format!(
+            "service create -d --name {name} {label}{}",
+            program.display()
+        );
+        node.line(&create).ok();
+        let running = node.wait_running(name, 1);
+        running.into_values().next().expect("one runs")
+    };
+    let [shop, blog, plain] = ["shop_web", "blog_web", "web"].map(|name| shim(&node, name));
+    assert_eq!(BTreeSet::from([shop, blog, plain]).len(), 3);
+    // The next daemon process knows whose shims they are.
+    node.terminate();
+    node.restart();
+    let more = ["shop_api", "blog_api", "api"].map(|name| shim(&node, name));
+    assert_eq!(more, [shop, blog, plain]);
 }
 
 /// Cgroups that the node has recorded.

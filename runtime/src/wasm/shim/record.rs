@@ -82,7 +82,7 @@ pub(crate) fn engines(directory: &Path) -> BTreeSet<String> {
 mod tests {
     use super::*;
 
-    /// Records of this and of a newer version, with both forms of a group.
+    /// Records of this and of a newer version, with each form of a group.
     #[test]
     fn reads_records_of_other_versions() {
         let service = wsw_api::ServiceId::from_bytes([9; 16]);
@@ -103,12 +103,13 @@ mod tests {
         let own = format!(r#"{{"Service":"{service}"}}"#);
         for (written, group) in [
             (r#""Shared""#, Group::Shared),
+            (r#"{"Stack":"shop"}"#, Group::Stack("shop".into())),
             (own.as_str(), Group::Service(service)),
         ] {
             for more in ["", r#","colour":["red"]"#] {
                 assert_eq!(
                     serde_json::from_str::<Record>(&text(written, more)).unwrap(),
-                    record(group),
+                    record(group.clone()),
                     "{written}{more}"
                 );
             }

@@ -40,7 +40,7 @@ impl Pool {
             let spare = state
                 .shims
                 .iter()
-                .any(|(other, entry)| *other != number && entry.takes(Group::Shared, network));
+                .any(|(other, entry)| *other != number && entry.takes(&Group::Shared, network));
             self.retire(&mut state, number, spare);
         }
     }

@@ -35,15 +35,17 @@ use wsw_shim_common::binary::Binary;
 use wsw_shim_common::users::User;
 
 /// Tasks that share a shim.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Group {
+    /// Those that belong to no stack.
     Shared,
+    Stack(String),
     Service(ServiceId),
     Own(TaskId),
 }
 
 /// Requirements of a task on its shim.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Requirements {
     pub group: Group,
     pub network: Network,
@@ -195,12 +197,12 @@ impl Pool {
             .deaths
             .get(&service)
             .is_some_and(|(deaths, last)| *deaths > 1 && last.elapsed() < CRASH_WINDOW);
-        let group = if suspected && group == Group::Shared {
+        let group = if suspected && matches!(group, Group::Shared | Group::Stack(_)) {
             Group::Service(service)
         } else {
             group
         };
-        let fits = |entry: &Entry| entry.takes(group, network);
+        let fits = |entry: &Entry| entry.takes(&group, network);
         let number = match state.shims.iter().find(|(_, entry)| fits(entry)) {
             Some((number, _)) => *number,
             None => {
@@ -211,7 +213,7 @@ impl Pool {
                 state.shims.insert(
                     number,
                     Entry {
-                        group,
+                        group: group.clone(),
                         network,
                         current: true,
                         ending: false,

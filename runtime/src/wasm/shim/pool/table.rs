@@ -52,10 +52,10 @@ impl Entry {
     }
 
     /// True if a new task with these requirements fits.
-    pub(super) fn takes(&self, group: Group, network: Network) -> bool {
+    pub(super) fn takes(&self, group: &Group, network: Network) -> bool {
         self.current
             && !self.ending
-            && (self.group, self.network) == (group, network)
+            && (&self.group, self.network) == (group, network)
             && self.count() < self.room
     }
 
