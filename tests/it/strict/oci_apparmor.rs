@@ -68,6 +68,8 @@ fn containers_run_with_the_profile() {
             .filter(|line| !line.contains("mount:"))
             .map(|line| format!("{line}\n"))
             .collect::<String>();
+        // crun stacks the profile on its own, if it has one.
+        let lines = lines.replace("crun//&wsw-default (mixed)", "wsw-default (enforce)");
         assert_eq!(lines, found, "{name}: {message}");
     }
     let free = create(
@@ -105,6 +107,25 @@ fn commands_run_with_the_profile() {
     node.wsw(&["kill", "-s", "TERM", &id]).ok();
     node.wsw(&["service", "rm", "box"]).ok();
     crate::harness::containers::wait_gone(&node);
+}
+
+#[test]
+fn processes_of_a_container_reach_each_other() {
+    require!(Root, apparmor());
+    let node = node_with_image();
+    let signals = "sleep 600 & cat /proc/$!/environ >/dev/null && kill $!; wait $!; test $? = 143";
+    for (name, options) in [
+        ("plain", ""),
+        ("locked", "--security-opt no-new-privileges "),
+    ] {
+        let run = format!("run -d --name {name} {options}{INFINITE} sleep 600");
+        node.line(&run).ok();
+        node.wsw(&["exec", name, "sh", "-c", signals]).ok();
+        // An exec can have another label than the first process.
+        let first = "kill -0 1 && cat /proc/1/environ";
+        node.wsw(&["exec", name, "sh", "-c", first]).ok();
+        node.wsw(&["rm", "-f", name]).ok();
+    }
 }
 
 #[test]

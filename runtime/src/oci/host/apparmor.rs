@@ -16,7 +16,14 @@ use wsw_shim_common::search_path;
 const PROFILE: &str = "wsw-default";
 /// File in which the kernel reports whether AppArmor is enabled.
 const SWITCH: &str = "module/apparmor/parameters/enabled";
-const TEXT: &str = r"#include <tunables/global>
+const TEXT: &str = r"# The rules keep their meaning with a later AppArmor, where `network` leaves out Unix sockets.
+abi <abi/3.0>,
+
+#include <tunables/global>
+
+# With no-new-privileges, crun stacks this profile on its own instead of changing to it. Later kernels
+# stack it on `unconfined` for an exec. A stack allows only what each of its profiles allows.
+@{CONTAINERS}=wsw-default **//&wsw-default wsw-default//&**
 
 profile wsw-default flags=(attach_disconnected,mediate_deleted) {
   #include <abstractions/base>
@@ -30,12 +37,12 @@ profile wsw-default flags=(attach_disconnected,mediate_deleted) {
 
   signal (receive) peer=unconfined,
   signal (receive) peer={runc,crun},
-  signal (send,receive) peer=wsw-default,
-  ptrace (trace,read,tracedby,readby) peer=wsw-default,
+  signal (send,receive) peer=@{CONTAINERS},
+  ptrace (trace,read,tracedby,readby) peer=@{CONTAINERS},
 
   # Of /proc only what belongs to processes and to shared memory is written.
   deny @{PROC}/* w,
-  deny @{PROC}/{[^1-9],[^1-9][^0-9],[^1-9s][^0-9y][^0-9s],[^1-9][^0-9][^0-9][^0-9]*}/** w,
+  deny @{PROC}/{[^1-9/],[^1-9/][^0-9/],[^1-9s/][^0-9y/][^0-9s/],[^1-9/][^0-9/][^0-9/][^0-9/]*}/** w,
   deny @{PROC}/sys/[^k]** w,
   deny @{PROC}/sys/kernel/{?,??,[^s][^h][^m]**} w,
   deny @{PROC}/sysrq-trigger rwklx,
