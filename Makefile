@@ -34,7 +34,7 @@ bench:           ## measures this machine and writes docs/reference/performance.
 fuzz:            ## corrupted input and simulated clusters with new seeds
 	@scripts/test-long fuzz simulation
 
-vm:              ## tests that need another kernel (cgroup v2, AppArmor, netem), in a virtual machine
+vm:              ## tests that depend on the host, in virtual machines with Debian 12, Debian 13 and the development suite
 	@scripts/vm
 
 release:         ## the binary that `cargo install` builds

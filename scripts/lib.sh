@@ -308,3 +308,20 @@ fetch_servers() { # DIRECTORY PACKAGE…
   for package in "${@:2}" $libraries; do unpack_deb "$codename" "$package" "$directory.part" || return 1; done
   mv "$directory.part" "$directory"
 }
+
+# Unpacks the nft of Debian's development suite with its libraries, which are newer than the machine's.
+# The directory $newest_nft then has a script `nft` that runs it.
+newest_nft=$cache/nft-newest/bin
+fetch_newest_nft() {
+  local directory=${newest_nft%/bin} packages package loader
+  ! "$newest_nft/nft" --version >/dev/null 2>&1 || return 0
+  say "fetching the newest nft"
+  packages=$(other_apt sid apt-get install -s -q --no-install-recommends nftables | sed -n 's/^Inst \([^ ]*\) .*/\1/p') || return 1
+  rm -rf "$directory"
+  mkdir -p "$newest_nft"
+  for package in $packages; do unpack_deb sid "$package" "$directory" || return 1; done
+  loader=$(find "$directory" -type f -name 'ld*.so.[0-9]')
+  printf '#!/bin/sh\nexec %q --library-path %q %q "$@"\n' "$loader" "${loader%/*}" "$directory/usr/sbin/nft" >"$newest_nft/nft"
+  chmod +x "$newest_nft/nft"
+  "$newest_nft/nft" --version >/dev/null
+}

@@ -41,3 +41,10 @@ run() { # STEP…
     printf '\n%s %s (%s s)\n' $result "$step" $((EPOCHSECONDS - begin))
   done
 }
+
+# Prints the versions of the kernel and of the programs that wsw calls.
+print_versions() {
+  echo "Linux $(uname -r), cgroups: $(cat /sys/fs/cgroup/cgroup.controllers), security: $(cat /sys/kernel/security/lsm)"
+  dpkg-query -W -f '${Package} ${Version}, ' systemd apparmor nftables iptables containerd runc crun tini git restic util-linux procps
+  echo
+}

@@ -12,8 +12,10 @@ debian_system() { # SUITE PACKAGE…
   if ! [ -f "$archive" ]; then
     install_packages mmdebstrap
     say "installing a minimal Debian $suite for $architecture"
+    # The machine's mirrors come with the machine's rules for the age of their lists.
     for mirror in $(debian_mirrors); do
-      mmdebstrap --quiet --skip=check/qemu --architectures="$architecture" --variant=minbase --format=tar --include="$*" "$suite" "$archive.part" "$mirror" >&2 </dev/null || continue
+      mmdebstrap --quiet --skip=check/qemu --aptopt="$(apt-config dump Acquire::Check-Valid-Until | grep . || echo //)" \
+        --architectures="$architecture" --variant=minbase --format=tar --include="$*" "$suite" "$archive.part" "$mirror" >&2 </dev/null || continue
       mv "$archive.part" "$archive"
       break
     done
