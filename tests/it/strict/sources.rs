@@ -116,6 +116,8 @@ fn push_to_gitea_becomes_a_release(kind: Kind) {
     // The tag over SSH, first with a key that the server does not know.
     let [private, public] = gitea.key_pair("deploy");
     store(&site, "secret", "key", &private);
+    let moved = site.line("source update app https://127.0.0.1:1/site.git");
+    assert!(moved.failed().contains("is for another server"));
     let update = format!(
         "source update --login-secret key app {}#live:deploy",
         gitea.ssh()

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use wsw_api::Error;
 use wsw_api::access::Role;
 use wsw_api::control::Write;
+use wsw_api::credential::{Bound, Destination};
 use wsw_api::feature::Feature;
 use wsw_api::release::State;
 use wsw_api::source::{Outcome, Request, Settings, Source, SourceWrite, WEBHOOK};
@@ -142,6 +143,17 @@ pub async fn inspect(call: Call) -> Answer {
     call::ok(&summary(&call, &view, &*find(&view, &call.name)?))
 }
 
+/// Returns the secret of an update that names none. It does not follow the address to another server.
+fn kept_login(secret: Option<String>, old: &str, new: &str) -> Result<Option<String>, Error> {
+    let Some(secret) = secret else {
+        return Ok(None);
+    };
+    let login = Bound::new(secret, [Destination::repository(old).server()]);
+    let kept = login.reveal_to(&Destination::repository(new)).cloned();
+    let why = "--login-secret: the present one is for another server; name one, or none with --login-secret=";
+    kept.map(Some).ok_or_else(|| Error::invalid(why))
+}
+
 /// Applies a request to settings, and checks what the planner cannot read: the address and the login.
 fn changed(
     view: &Store,
@@ -154,9 +166,13 @@ fn changed(
     let server = |address: &str| address.split('#').next().map(str::to_owned);
     let address = request.address.unwrap_or_else(|| old.address.clone());
     let kept_keys = Some(old.known_hosts).filter(|_| server(&address) == server(&old.address));
+    let login_secret = match request.login_secret {
+        None => kept_login(old.login_secret, &old.address, &address)?,
+        given => name(given, None),
+    };
     let new = Settings {
         address,
-        login_secret: name(request.login_secret, old.login_secret),
+        login_secret,
         env_secret: name(request.env_secret, old.env_secret),
         registry_secret: name(request.registry_secret, old.registry_secret),
         files: request.files.unwrap_or(old.files),
