@@ -164,7 +164,7 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
         discovery,
         metrics,
         dashboard,
-    } = sockets.bind(&paths.exec_root).await?;
+    } = sockets.bind(&paths.exec_root, &paths.data_root).await?;
     let _pidfile = PidFile::write(&paths)?;
     let node = Node::start(paths.clone(), flags).await?;
     let backend = Arc::new(DaemonBackend::new(node.clone()));

@@ -10,7 +10,7 @@ use tokio::{
     net::TcpListener,
     sync::{mpsc, oneshot},
 };
-use wsw_dashboard::{Access, Connection, Dial};
+use wsw_dashboard::{Access, Certificate, Connection, Dial, Listener};
 
 use crate::{
     Session,
@@ -50,7 +50,15 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .map_err(|error| Error::Plain(format!("--addr {address}: cannot listen there: {error}")))?;
     let address = listener.local_addr()?;
     let token = wsw_dashboard::new_token();
-    let access = Access::new(&token, address.port());
+    let access = Access::new(&token, address);
+    let listener = Listener::new(listener, || {
+        let certificate = Certificate::read(&Certificate::generate(address)?)?;
+        output::warn(&format!(
+            "The browser will not know the certificate. Its SHA-256 fingerprint is {}",
+            certificate.fingerprint
+        ));
+        Ok::<_, Error>(certificate.acceptor)
+    })?;
     let (requests, mut waiting) = mpsc::channel::<Reply>(WAITING);
     let _server = tokio::spawn(wsw_dashboard::serve(listener, access, dialer(requests)));
     output::line(&wsw_dashboard::link(address, &token))?;

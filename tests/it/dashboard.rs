@@ -4,8 +4,8 @@
 use crate::harness::containers::INFINITE;
 use crate::harness::gateway::{Kind, Site, Visitor, create};
 use crate::harness::{
-    Client, Follow, Node, Setup, WSW, for_each_kind, free_tcp_port, guest, guest_path, has, until,
-    until_value, wat,
+    Client, Follow, Node, Prerequisite, Setup, WSW, for_each_kind, free_tcp_port, guest,
+    guest_path, has, require, until, until_value, wat,
 };
 use std::path::Path;
 
@@ -116,6 +116,48 @@ fn dashboards_show_and_scale_services() {
 
     let (_client, port, [token, _]) = dashboard(&node);
     check(&node, port, &token, 3);
+}
+
+#[test]
+fn beyond_loopback_the_login_needs_tls() {
+    require!(Prerequisite::Program("curl"));
+    let port = free_tcp_port();
+    let node = Node::start_with(Setup {
+        flags: vec!["--dashboard-addr".into(), format!("0.0.0.0:{port}")],
+        ..Setup::default()
+    });
+    let token = std::fs::read_to_string(node.directory().join("e/dashboard-token")).unwrap();
+    let client = ["dashboard", "--addr", "0.0.0.0:0"];
+    let client = Follow::start(&mut node.client(Path::new(*WSW), &client));
+    let link = client.line("a link", |line| line.starts_with("https://"));
+
+    let of_daemon = format!("https://127.0.0.1:{port}");
+    for (origin, token) in [
+        (of_daemon.as_str(), token.trim()),
+        link.split_once("/#").unwrap(),
+    ] {
+        let log_in = |origin: &str| {
+            let mut curl = std::process::Command::new("curl");
+            curl.args([
+                "-sik",
+                "--noproxy",
+                "*",
+                "-H",
+                OWN.trim(),
+                "-d",
+                token.trim(),
+            ]);
+            curl.args([
+                "-H",
+                &format!("Origin: {origin}"),
+                &format!("{origin}/login"),
+            ]);
+            crate::harness::run(&mut curl).out
+        };
+        let answer = log_in(origin);
+        assert!(answer.contains("SameSite=Strict; Secure"), "{answer}");
+        assert!(!log_in(&origin.replace("https", "http")).contains("set-cookie"));
+    }
 }
 
 /// Returns the JSON of a successful request.

@@ -11,9 +11,10 @@
 //! cannot set without being allowed to. The name in `Host` has to be an address or `localhost`:
 //! another name could have been pointed at this server by its owner.
 
+use crate::tls;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sha2::{Digest, Sha256};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Random bytes of a token: too many to guess.
 const TOKEN_BYTES: usize = 16;
@@ -57,11 +58,12 @@ pub struct Access {
     logins: [Login; 2],
     /// Name of the cookie. It contains the port, because cookies belong to a host and not to a port.
     name: String,
+    address: SocketAddr,
 }
 
 impl Access {
-    /// Creates the access for a dashboard on this port.
-    pub fn new(token: &str, port: u16) -> Self {
+    /// Creates the access for a dashboard on this address.
+    pub fn new(token: &str, address: SocketAddr) -> Self {
         let login = |role, token: &str| {
             let cookie = hex::encode(digest(&format!("{SESSION_PREFIX}{token}")));
             Login {
@@ -76,7 +78,8 @@ impl Access {
                 login(Role::Operator, token),
                 login(Role::Viewer, &read_only_token(token)),
             ],
-            name: format!("wsw-dashboard-{port}"),
+            name: format!("wsw-dashboard-{}", address.port()),
+            address,
         }
     }
 
@@ -87,12 +90,21 @@ impl Access {
             .iter()
             .find(|login| login.token == digest(token.trim()));
         let login = login.ok_or((StatusCode::UNAUTHORIZED, "This token is not valid."))?;
+        let secure = if tls::is_needed(self.address) {
+            "; Secure"
+        } else {
+            ""
+        };
         let cookie = format!(
-            "{}={}; Path=/; HttpOnly; SameSite=Strict",
+            "{}={}; Path=/; HttpOnly; SameSite=Strict{secure}",
             self.name, login.cookie
         );
         HeaderValue::try_from(cookie)
             .map_err(|_| (StatusCode::INTERNAL_SERVER_ERROR, "The login failed."))
+    }
+
+    pub(crate) fn scheme(&self) -> &'static str {
+        tls::scheme(self.address)
     }
 
     /// Checks the session of a request, and returns its role.
@@ -127,14 +139,14 @@ pub fn check_host(headers: &HeaderMap) -> Result<(), Refusal> {
 }
 
 /// Checks that a request was made by the dashboard's own page.
-pub fn check_page(headers: &HeaderMap) -> Result<(), Refusal> {
+pub fn check_page(headers: &HeaderMap, scheme: &str) -> Result<(), Refusal> {
     let own = host(headers);
     let is_own_origin = match headers.get(header::ORIGIN) {
         None => true,
         Some(origin) => origin
             .to_str()
             .ok()
-            .and_then(|origin| origin.strip_prefix("http://"))
+            .and_then(|origin| origin.strip_prefix(scheme)?.strip_prefix("://"))
             .is_some_and(|origin| origin.eq_ignore_ascii_case(own)),
     };
     if is_own_origin && headers.contains_key(OWN_HEADER) {
@@ -181,8 +193,8 @@ mod tests {
 
     #[test]
     fn login_gives_a_session() {
-        let token = new_token();
-        let access = Access::new(&token, 8377);
+        let (token, address) = (new_token(), SocketAddr::from(([127, 0, 0, 1], 8377)));
+        let access = Access::new(&token, address);
         let cookie = access.login(&format!(" {token}\n")).unwrap();
         let cookie = cookie.to_str().unwrap();
         assert!(
@@ -197,7 +209,7 @@ mod tests {
             assert_eq!(check(wrong).unwrap_err().0, StatusCode::UNAUTHORIZED);
         }
         assert_eq!(
-            Access::new(&token, 8377).check_session(&headers(&[("cookie", session)])),
+            Access::new(&token, address).check_session(&headers(&[("cookie", session)])),
             Ok(Role::Operator)
         );
         assert!(access.login("").is_err() && access.login(&new_token()).is_err());
@@ -229,7 +241,7 @@ mod tests {
     fn refuses_requests_of_other_pages() {
         let check = |pairs: &[(&'static str, &str)]| {
             let host = ("host", "127.0.0.1:8377");
-            check_page(&headers(&[&[host][..], pairs].concat())).is_ok()
+            check_page(&headers(&[&[host][..], pairs].concat()), "http").is_ok()
         };
         let own = (OWN_HEADER, "1");
         assert!(check(&[own]));

@@ -26,7 +26,11 @@ pub fn link(address: SocketAddr, token: &str) -> String {
         IpAddr::V6(ip) if ip.is_unspecified() => Ipv6Addr::LOCALHOST.into(),
         ip => ip,
     };
-    format!("http://{}/#{token}", SocketAddr::new(ip, address.port()))
+    let scheme = crate::tls::scheme(address);
+    format!(
+        "{scheme}://{}/#{token}",
+        SocketAddr::new(ip, address.port())
+    )
 }
 
 #[cfg(test)]
@@ -52,7 +56,8 @@ mod tests {
     #[test]
     fn links_to_addresses_that_browsers_reach() {
         let link = |text: &str| link(text.parse().unwrap(), "abc");
-        assert_eq!(link("0.0.0.0:1"), "http://127.0.0.1:1/#abc");
-        assert_eq!(link("[::]:1"), "http://[::1]:1/#abc");
+        assert_eq!(link("0.0.0.0:1"), "https://127.0.0.1:1/#abc");
+        assert_eq!(link("127.0.0.1:1"), "http://127.0.0.1:1/#abc");
+        assert_eq!(link("[::]:1"), "https://[::1]:1/#abc");
     }
 }

@@ -14,8 +14,10 @@ mod change;
 mod engine;
 mod routes;
 mod server;
+mod tls;
 
 pub use access::{Access, new_token, read_only_token};
 pub use address::{link, parse as parse_address};
 pub use engine::{Connection, Dial};
 pub use server::serve;
+pub use tls::{Certificate, Listener};

@@ -9,6 +9,7 @@ use crate::answer::{Body, Failure, full};
 use crate::assets::{self, Asset};
 use crate::engine::Dial;
 use crate::routes;
+use crate::tls::Listener;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt, Limited};
@@ -21,13 +22,17 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsAcceptor;
 
 /// Open connections: a browser keeps up to six. Others wait in the backlog.
 const CONNECTIONS: usize = 256;
 /// Time after which a connection without a request is closed, so that it does not keep its slot. A
 /// login has to be complete in the same time.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time for a client to agree on TLS.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Probes of silent connections: a phone that leaves the network does not close its own, and each
 /// would keep its slot and a stream of the daemon.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
@@ -56,17 +61,29 @@ struct Dashboard {
 }
 
 /// Serves the dashboard for ever. Dropping the future closes all connections.
-pub async fn serve(listener: TcpListener, access: Access, dial: Dial) {
+pub async fn serve(listener: Listener, access: Access, dial: Dial) {
     let dashboard = Arc::new(Dashboard { access, dial });
-    let start = move |stream| connection(stream, dashboard.clone());
+    let Listener { tcp, tls } = listener;
+    let start = move |stream| connection(stream, tls.clone(), dashboard.clone());
     let name = "the dashboard's socket";
-    wsw_listener::serve(listener, name, CONNECTIONS, pending(), start).await;
+    wsw_listener::serve(tcp, name, CONNECTIONS, pending(), start).await;
 }
 
-async fn connection(stream: TcpStream, dashboard: Arc<Dashboard>) {
+async fn connection(stream: TcpStream, tls: Option<TlsAcceptor>, dashboard: Arc<Dashboard>) {
     // Differences are small, and each should be visible at once.
     let _ = stream.set_nodelay(true);
     let _ = SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE);
+    let Some(tls) = tls else {
+        return requests(stream, dashboard).await;
+    };
+    match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+        Ok(Ok(stream)) => requests(stream, dashboard).await,
+        Ok(Err(error)) => tracing::debug!(%error, "no TLS with a client of the dashboard"),
+        Err(_) => {}
+    }
+}
+
+async fn requests(stream: impl AsyncRead + AsyncWrite + Unpin, dashboard: Arc<Dashboard>) {
     let service = service_fn(move |request: Request<Incoming>| {
         let dashboard = dashboard.clone();
         async move {
@@ -97,7 +114,7 @@ impl Dashboard {
         {
             return Ok(file(asset));
         }
-        check_page(&parts.headers)?;
+        check_page(&parts.headers, self.access.scheme())?;
         if parts.method == Method::POST && path == "/login" {
             return self.login(body).await;
         }

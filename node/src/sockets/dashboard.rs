@@ -1,8 +1,8 @@
 //! `--dashboard-addr`: the dashboard as a part of the daemon.
 //!
-//! Owns: its socket of the Engine API, and the file with the login token. The token survives the
-//! daemon, so that browsers stay logged in.
-//! Invariant: only the daemon's user can read the token; no log contains it.
+//! Owns: its socket of the Engine API, and the files with the login token and the certificate. Both survive
+//! the daemon, so that browsers stay logged in.
+//! Invariant: only the daemon's user can read them; no log contains the token.
 
 use super::listeners::Listeners;
 use anyhow::{Context, Result};
@@ -14,16 +14,19 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::net::{TcpListener, UnixStream};
+use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{info, warn};
+use tracing::info;
 use wsw_api::worker_only::Part;
-use wsw_dashboard::{Access, Connection, Dial};
+use wsw_dashboard::{Access, Certificate, Connection, Dial, Listener};
 
 /// Socket of the Engine API for the dashboard's requests, in the exec root.
 const SOCKET: &str = "dashboard.sock";
 /// File with the login token, in the exec root.
 const TOKEN: &str = "dashboard-token";
 const READ_ONLY_TOKEN: &str = "dashboard-token-read-only";
+/// File with the self-signed certificate and its key, in the data root.
+const CERTIFICATE: &str = "dashboard.pem";
 /// Characters that a token in the file has at least: a shorter one could be guessed.
 const SHORTEST_TOKEN: usize = 32;
 
@@ -32,17 +35,20 @@ type DialResult = std::io::Result<Box<dyn Connection>>;
 
 /// Dashboard whose address is bound.
 pub struct Dashboard {
-    listener: TcpListener,
+    listener: Listener,
     access: Access,
     socket: PathBuf,
 }
 
 impl Dashboard {
-    /// Binds the address, and adds a socket for the dashboard to those of the Engine API.
+    /// Binds the address, and adds a socket for the dashboard to those of the Engine API. `tls` has the
+    /// operator's own certificate.
     pub async fn bind(
         address: SocketAddr,
+        tls: Option<TlsAcceptor>,
         listeners: &mut Listeners,
         directory: &Path,
+        data_root: &Path,
     ) -> Result<Self> {
         let listener = TcpListener::bind(address)
             .await
@@ -57,12 +63,13 @@ impl Dashboard {
         write(&read_only, &wsw_dashboard::read_only_token(&token))
             .with_context(|| format!("--dashboard-addr: {}", read_only.display()))?;
         info!(%address, token_file = %file.display(), "dashboard listens");
-        if !address.ip().is_loopback() {
-            warn!(%address, "the dashboard has no TLS: whoever reads its traffic can use it");
-        }
+        let listener = Listener::new(listener, || match tls {
+            Some(own) => Ok(own),
+            None => self_signed(&data_root.join(CERTIFICATE), address),
+        })?;
         Ok(Self {
             listener,
-            access: Access::new(&token, address.port()),
+            access: Access::new(&token, address),
             socket,
         })
     }
@@ -82,6 +89,22 @@ impl Dashboard {
     }
 }
 
+/// Reads the certificate, or writes a new one.
+fn self_signed(file: &Path, address: SocketAddr) -> Result<TlsAcceptor> {
+    let stored = std::fs::read_to_string(file).and_then(|pem| Certificate::read(&pem));
+    let certificate = stored.or_else(|_| {
+        let pem = Certificate::generate(address)?;
+        write(file, &pem).and_then(|()| Certificate::read(&pem))
+    });
+    let certificate =
+        certificate.with_context(|| format!("--dashboard-addr: {}", file.display()))?;
+    info!(
+        sha256 = certificate.fingerprint,
+        "the dashboard serves HTTPS with a certificate of its own"
+    );
+    Ok(certificate.acceptor)
+}
+
 /// Reads the token, or writes a new one.
 fn token(file: &Path) -> std::io::Result<String> {
     if let Ok(text) = std::fs::read_to_string(file)
@@ -93,14 +116,14 @@ fn token(file: &Path) -> std::io::Result<String> {
     write(file, &token).map(|()| token)
 }
 
-fn write(file: &Path, token: &str) -> std::io::Result<()> {
+fn write(file: &Path, text: &str) -> std::io::Result<()> {
     // An existing file may have another mode, which `open` would keep.
     if file.exists() {
         std::fs::remove_file(file)?;
     }
     let mut options = std::fs::OpenOptions::new();
     options.write(true).create_new(true).mode(0o600);
-    writeln!(options.open(file)?, "{token}")
+    writeln!(options.open(file)?, "{text}")
 }
 
 #[cfg(test)]

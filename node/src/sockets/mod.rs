@@ -32,6 +32,8 @@ pub struct Sockets {
     transport: Transport,
     metrics: Option<SocketAddr>,
     dashboard: Option<SocketAddr>,
+    /// With the certificate of `--tlscert`.
+    dashboard_tls: Option<tokio_rustls::TlsAcceptor>,
 }
 
 impl Sockets {
@@ -54,6 +56,10 @@ impl Sockets {
             .map(wsw_dashboard::parse_address)
             .transpose()
             .map_err(|text| anyhow!("--dashboard-addr: {text}"))?;
+        let has_certificate = dashboard.is_some() && args.tlscert.is_some();
+        let dashboard_tls = has_certificate
+            .then(|| tls::acceptor(args, false))
+            .transpose()?;
         let transport = Transport::new(args)?;
         let mut api = args
             .hosts
@@ -69,15 +75,19 @@ impl Sockets {
             transport,
             metrics,
             dashboard,
+            dashboard_tls,
         })
     }
 
-    /// Binds all of them. Files that belong to them are in `exec_root`.
-    pub async fn bind(self, exec_root: &Path) -> Result<BoundSockets> {
+    /// Binds all of them. Files that belong to them are in `exec_root`, except for the dashboard's certificate.
+    pub async fn bind(self, exec_root: &Path, data_root: &Path) -> Result<BoundSockets> {
         let mut api = Listeners::bind(&self.api, self.passed, exec_root, self.transport)?;
         let metrics = self.metrics.map(metrics::bind).transpose()?;
         let dashboard = match self.dashboard {
-            Some(address) => Some(Dashboard::bind(address, &mut api, exec_root).await?),
+            Some(address) => Some(
+                Dashboard::bind(address, self.dashboard_tls, &mut api, exec_root, data_root)
+                    .await?,
+            ),
             None => None,
         };
         // Only root runs containers.
