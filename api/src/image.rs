@@ -140,6 +140,7 @@ impl Image {
 
     /// Refuses a task of this image that cannot run, or warns of what it will miss.
     pub fn review(&self, container: &ContainerSpec) -> crate::Result<Vec<String>> {
+        self.check_labels(container)?;
         let mut warnings = Vec::new();
         if !self.unserved.is_empty() {
             warnings.push(format!(
@@ -157,10 +158,29 @@ impl Image {
         Ok(warnings)
     }
 
+    /// Refuses labels that restrict another kind of task than this image is.
+    pub fn check_labels(&self, container: &ContainerSpec) -> crate::Result<()> {
+        match self.wasm_kind {
+            Some(kind) => crate::labels::check_for_guest(&container.labels, kind),
+            None if self.is_linux() => crate::labels::check_for_container(&container.labels),
+            None => Ok(()),
+        }
+    }
+
     /// True for a container image of the nodes' operating system.
     pub fn is_linux(&self) -> bool {
         self.module_digest.is_empty() && self.platform.os == "linux"
     }
+}
+
+/// End of the name of a build's policy, which lies beside its Dockerfile.
+pub const POLICY_SUFFIX: &str = ".rego";
+
+/// Returns the error for a build that has a policy.
+pub fn policy_refusal(policy: &str) -> String {
+    format!(
+        "the build has the policy {policy}, which wsw cannot apply; remove it, or build elsewhere and push the image"
+    )
 }
 
 /// Target of an image name, on this node or at a registry.

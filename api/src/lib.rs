@@ -52,6 +52,7 @@ pub mod offline;
 pub mod outbound;
 pub mod overlay;
 mod owner;
+pub mod passwords;
 pub mod payload;
 pub mod peer_api;
 pub mod placeholders;

@@ -25,9 +25,11 @@ impl TaskSpec {
         let driver = self.log_driver.as_ref();
         let is_remote =
             driver.is_some_and(|driver| crate::log::REMOTE_DRIVERS.contains(&&*driver.name));
-        self.container
-            .feature()
-            .or(is_remote.then_some(Feature::ServiceOptions))
+        (self
+            .has_secret_passwords()
+            .then_some(Feature::BoundCredentials))
+        .or_else(|| self.container.feature())
+        .or(is_remote.then_some(Feature::ServiceOptions))
     }
 }
 

@@ -15,7 +15,7 @@ Labels hold the settings that Docker's API has no field for. Their values have t
 flags: a duration is `90s`, `1m30s` or `1.5h`, a size is `256m` or `1.5g`, and a boolean is `true` or `false`. \
 On a container it can also be `1` or `0`. The longest unit of a duration is the hour. An unknown label \
 that begins with `wsw.` is refused on a container, and so is an unknown label of a route. Other unknown labels \
-give a warning.";
+give a warning. A label of containers is refused on a service.";
 
 /// Returns the title of a group, and where its labels are set.
 pub(crate) const fn heading(group: Group) -> (&'static str, &'static str) {

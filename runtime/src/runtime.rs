@@ -24,6 +24,7 @@ use deferred::DeferredController;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use wsw_api::files::NO_FILES;
 use wsw_api::image::Image;
@@ -58,8 +59,10 @@ pub struct Runtime {
 /// Sends the logs of tasks to the receivers of their log drivers.
 #[async_trait]
 pub trait LogShipper: Send + Sync {
-    /// Called before each start of a task, whatever its driver.
-    async fn add(&self, task: &TaskRequest, image: &Image) -> Result<()>;
+    /// Called before each start of a task, whatever its driver. `url_file` has the receiver's URL if its password
+    /// comes from a secret; the shipper removes the file when it has sent the log.
+    async fn add(&self, task: &TaskRequest, image: &Image, url_file: Option<PathBuf>)
+    -> Result<()>;
 }
 
 impl Runtime {
@@ -295,6 +298,8 @@ impl Runtime {
     }
 
     fn choose(&self, request: &TaskRequest, image: Image) -> Result<Arc<dyn Controller>> {
+        let checked = image.check_labels(&request.spec.container);
+        checked.map_err(|error| Error::Invalid(error.message))?;
         if image.is_linux() {
             let controller = self.container(request, image.clone())?;
             check_platform(&image).map(|()| controller)
@@ -306,6 +311,12 @@ impl Runtime {
     fn wasm_task(&self, request: &TaskRequest, image: Image) -> Result<Arc<dyn Controller>> {
         if let Some(standalone) = &request.standalone {
             check_wasm(&standalone.settings)?;
+        }
+        let swap = request.spec.resources.swap;
+        if swap.bytes.is_some_and(|bytes| bytes >= 0) || swap.swappiness.is_some() {
+            return Err(Error::Unsupported(
+                "Resources.SwapBytes and MemorySwappiness: a WebAssembly program cannot have them; leave them out".into(),
+            ));
         }
         if image.module_digest.is_empty() {
             return Err(Error::Unsupported(format!(

@@ -18,7 +18,9 @@ fn create_repository(directory: &Path) -> String {
              RUN test -e /web/page && test ! -e /web/.git\n"
         );
         std::fs::write(web.join("Dockerfile"), dockerfile).expect("the directory is writable");
-        std::fs::write(web.join("Dockerfile.rego"), "").expect("the directory is writable");
+        for name in ["Guarded", "Guarded.rego"] {
+            std::fs::write(web.join(name), "FROM alpine").expect("the directory is writable");
+        }
         std::fs::write(web.join("page"), version).expect("the directory is writable");
         git(&site, &["add", "."]);
         git(&site, &["commit", "--quiet", "-m", version]);
@@ -54,12 +56,21 @@ fn builds_use_git_repositories() {
     assert_eq!(version("old"), "one");
     let address = server.url("#main:web");
     let words = ["build", "--progress=plain", "-t", "new", &address];
-    let built = run(&mut node.client(&newest_docker(), &words));
-    assert!(
-        built.err.contains("Dockerfile.rego is not applied"),
-        "{built}"
-    );
+    run(&mut node.client(&newest_docker(), &words)).ok();
     assert_eq!(version("new"), "two");
+
+    // No entrance builds past a policy.
+    let web = directory.join("site/web").display().to_string();
+    for (context, file) in [(&address, "Guarded"), (&web, &format!("{web}/Guarded"))] {
+        let words = ["build", "-f", file, context];
+        for built in [
+            node.wsw(&words),
+            run(&mut node.client(&newest_docker(), &words)),
+        ] {
+            let why = built.failed();
+            assert!(why.contains("which wsw cannot apply"), "{why}");
+        }
+    }
     let missing = node.wsw(&["build", &server.url("#none")]).failed();
     assert!(missing.contains("no branch or tag"), "{missing}");
 

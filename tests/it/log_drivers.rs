@@ -16,7 +16,8 @@ use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned, crypto::
 
 for_each_kind!(
     all_drivers_deliver_and_keep_the_local_log,
-    lines_wait_for_the_receiver_across_a_crash
+    lines_wait_for_the_receiver_across_a_crash,
+    passwords_reach_the_receiver_and_no_client
 );
 
 /// Everything that has arrived at one address. Its threads end with the test's process.
@@ -257,6 +258,69 @@ fn lines_wait_for_the_receiver_across_a_crash(kind: Kind) {
         until_value("all lines", || numbers().len(), |count| *count >= lines);
         assert_eq!(numbers(), Vec::from_iter(0..lines));
     }
+}
+
+fn passwords_reach_the_receiver_and_no_client(kind: Kind) {
+    let mut cluster = Cluster::of(0);
+    kind.load(&cluster);
+    let (node, port) = (&mut cluster.manager, free_tcp_port());
+    let loki = |password: &str| {
+        format!("--log-driver loki --log-opt loki-url=http://me:{password}@127.0.0.1:{port}/push")
+    };
+    node.create_secret("loki", "hunter/2\n");
+    print(
+        node,
+        kind,
+        "named",
+        &format!("--secret loki {}", loki("secret:loki")),
+        1,
+    );
+
+    // The client of an update sends back what it was shown.
+    let share = "--mount src=share,dst=/a,volume-opt=type=cifs,volume-opt=device=//127.0.0.1/a,volume-opt=o=pass=hunter4";
+    print(
+        node,
+        kind,
+        "written",
+        &format!("--replicas 0 {share} {}", loki("hunter3")),
+        1,
+    );
+    node.line("service update -d --env-add A=b written").ok();
+    node.line("volume create -o type=cifs -o device=//127.0.0.1/a -o o=pass=hunter4 share")
+        .ok();
+    let moved = loki("********").replace("/push", "/other");
+    let refused = node
+        .line(&format!("service update -d {moved} written"))
+        .failed();
+    assert!(refused.contains("give the password again"), "{refused}");
+    let shown = node.json("/services/written").to_string() + &node.json("/volumes").to_string();
+    assert!(
+        shown.contains("pass=********") && !shown.contains("hunter"),
+        "{shown}"
+    );
+    node.line("service update -d --mount-rm /a --replicas 1 written")
+        .ok();
+
+    for name in ["named", "written"] {
+        node.wait_task(name, "complete");
+    }
+    let shown = node.json("/tasks").to_string() + &node.line("service inspect named").ok();
+    assert!(
+        shown.contains("secret:loki") && !shown.contains("hunter"),
+        "{shown}"
+    );
+    for entry in std::fs::read_dir(node.data_root().join("logs/unsent")).unwrap() {
+        let stored = std::fs::read_to_string(entry.unwrap().path()).unwrap_or_default();
+        assert!(
+            !stored.contains("hunter%2F2") && !stored.contains("hunter/2"),
+            "{stored}"
+        );
+    }
+
+    node.kill();
+    node.restart();
+    // `me:hunter/2` and `me:hunter3`.
+    Received::tcp(port, true).wait(&["Basic bWU6aHVudGVyLzI=", "Basic bWU6aHVudGVyMw=="]);
 }
 
 #[test]

@@ -48,12 +48,13 @@ impl Shipper {
     }
 
     /// Sends the log of a task from its first line on. A container that starts again keeps its
-    /// position.
+    /// position. `url_file` has the receiver's URL if its password is not to be stored on the disk.
     pub async fn add(
         self: &Arc<Self>,
         task: TaskId,
         driver: LogDriver,
         origin: Origin,
+        url_file: Option<PathBuf>,
     ) -> io::Result<()> {
         if self.state.lock().tasks.contains_key(&task) {
             return Ok(());
@@ -61,7 +62,13 @@ impl Shipper {
         let shipper = self.clone();
         // In one piece, even if the caller goes away.
         let added = tokio::task::spawn_blocking(move || {
-            shipper.start(Shipment::create(&shipper.logs, task, driver, origin)?);
+            shipper.start(Shipment::create(
+                &shipper.logs,
+                task,
+                driver,
+                origin,
+                url_file,
+            )?);
             Ok(())
         });
         added.await?
@@ -86,7 +93,7 @@ impl Shipper {
         }
         self.state.lock().cancelled.remove(&task);
         match driver {
-            Some(driver) => self.add(task, driver, origin).await,
+            Some(driver) => self.add(task, driver, origin, None).await,
             None => Ok(()),
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
-use wsw_api::log::{self, MAX_LOG_FILES, Query, Receiver};
+use wsw_api::log::{self, Address, MAX_LOG_FILES, Query, Receiver};
 use wsw_api::spec::LogDriver;
 use wsw_api::{TaskId, Time};
 use wsw_archive::files;
@@ -47,6 +47,9 @@ struct Stored {
     origin: Origin,
     /// The receiver has all lines up to this time.
     sent: Time,
+    /// File in memory with the receiver's URL, whose password comes from a secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    url_file: Option<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -68,9 +71,14 @@ pub(crate) struct Shipment {
 
 impl Shipment {
     fn new(logs: &Path, task: TaskId, stored: Stored) -> Option<Self> {
+        let mut receiver = log::driver(Some(&stored.driver)).ok()?.receiver?;
+        if let Some(file) = &stored.url_file {
+            let url = files::read_bounded(file, LARGEST_FILE).ok()?;
+            receiver.address = Address::Http(String::from_utf8(url).ok()?);
+        }
         Some(Self {
             task,
-            receiver: log::driver(Some(&stored.driver)).ok()?.receiver?,
+            receiver,
             logs: logs.to_owned(),
             source: None,
             position: stored.sent,
@@ -88,6 +96,7 @@ impl Shipment {
         task: TaskId,
         driver: LogDriver,
         origin: Origin,
+        url_file: Option<PathBuf>,
     ) -> io::Result<Self> {
         files::directory(&logs.join(UNSENT), 0o700).map_err(io::Error::other)?;
         let sent = Time::default();
@@ -98,6 +107,7 @@ impl Shipment {
                 driver,
                 origin,
                 sent,
+                url_file,
             },
         );
         let new = new.ok_or_else(|| io::Error::other("the driver has no receiver"))?;
@@ -121,7 +131,7 @@ impl Shipment {
         };
         let loaded = paths.filter_map(|path| {
             load(&path).or_else(|| {
-                tracing::warn!(path = %path.display(), "damaged file: this log is not sent any more");
+                tracing::warn!(path = %path.display(), "this log is not sent any more: its file is damaged, or a reboot has taken its password");
                 remove(&path);
                 None
             })
@@ -227,6 +237,9 @@ impl Shipment {
 
     pub fn remove(&self) {
         remove(&self.path(SHIPMENT));
+        if let Some(Err(error)) = self.stored.url_file.as_deref().map(files::remove) {
+            tracing::warn!(task = %self.task, %error, "cannot remove the password of a log that was sent");
+        }
     }
 }
 

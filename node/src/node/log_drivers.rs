@@ -2,6 +2,7 @@
 
 use crate::host;
 use async_trait::async_trait;
+use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::image::Image;
@@ -15,7 +16,12 @@ pub(super) struct Origins(pub Arc<Shipper>);
 
 #[async_trait]
 impl LogShipper for Origins {
-    async fn add(&self, task: &TaskRequest, image: &Image) -> Result<()> {
+    async fn add(
+        &self,
+        task: &TaskRequest,
+        image: &Image,
+        url_file: Option<PathBuf>,
+    ) -> Result<()> {
         let given = task.spec.log_driver.as_ref();
         let driver = log::driver(given).map_err(|error| Error::Invalid(error.message))?;
         let (Some(given), Some(receiver)) = (given, &driver.receiver) else {
@@ -86,7 +92,7 @@ impl LogShipper for Origins {
                 .map_or_else(host::now, |own| own.created),
             labels: labels.into_iter().collect(),
         };
-        let added = self.0.add(task.task, given.clone(), origin).await;
+        let added = self.0.add(task.task, given.clone(), origin, url_file).await;
         added.map_err(|error| Error::io("note the log for its receiver", &error))
     }
 }

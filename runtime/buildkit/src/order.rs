@@ -83,6 +83,10 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
     if request.source_policy.is_some() {
         return Err(unsupported("a source policy", "sources are not checked"));
     }
+    if !request.policy_session.is_empty() {
+        let refusal = wsw_api::image::policy_refusal("of --policy or Dockerfile.rego");
+        return Err(Status::failed(refusal));
+    }
     let host_network = "network.host";
     if let Some(other) = request.entitlements.iter().find(|&one| one != host_network) {
         let why = "the only one is network.host";
@@ -91,10 +95,6 @@ pub fn check(request: &SolveRequest) -> Result<Order, Status> {
     let mut order = Order::default();
     if let Some(cache) = &request.cache {
         order.warnings = check_cache(cache)?;
-    }
-    if !request.policy_session.is_empty() {
-        let warning = "the policy is not applied: sources are not checked";
-        order.warnings.push(warning.to_owned());
     }
     let old = Exporter {
         kind: request.old_exporter.clone(),

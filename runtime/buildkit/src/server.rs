@@ -296,7 +296,7 @@ impl State {
             .as_ref()
             .is_some_and(inputs::is_repository)
         {
-            // buildx builds on after these words. If the repository has a policy, the build warns of it.
+            // buildx builds on after these words. If the repository has a policy, the build is refused later.
             return Err(Status::new(
                 Code::NOT_FOUND,
                 "not found: wsw reads no policies",

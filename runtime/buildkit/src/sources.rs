@@ -5,7 +5,7 @@
 //! Invariant: only what `.dockerignore` leaves of a client's directory is transferred.
 
 use crate::client::SessionClient;
-use crate::display::{Display, Line, of_warning};
+use crate::display::{Display, Line};
 use crate::grpc::{Channel, Status};
 use crate::options::{Context, Request};
 use crate::transfer::{Limits, Selection, TransferSummary, fetch, unpack};
@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use wsw_api::image::{POLICY_SUFFIX, policy_refusal};
 use wsw_archive::Root;
 use wsw_builder::NamedContext;
 use wsw_builder::git::Repository;
@@ -75,17 +76,6 @@ impl Loader<'_> {
             _ => self.dockerfile(&line).await,
         };
         let definition = end(line, read).await?;
-        let policy = format!("{name}.rego");
-        if matches!(self.request.context, Context::Repository(_))
-            && complete
-                .as_ref()
-                .is_some_and(|it| it.join(&policy).symlink_metadata().is_ok())
-        {
-            let warning = format!("the policy {policy} is not applied");
-            self.display
-                .show(of_warning(&self.display.digest(&text), &warning))
-                .await;
-        }
         let context = match complete {
             Some(context) => context,
             None => self.main_context(source, definition.ignore).await?,
@@ -160,16 +150,18 @@ impl Loader<'_> {
         let name = &self.request.dockerfile;
         let own_ignore = format!("{name}{IGNORE_FILE}");
         let lower_case = name.to_lowercase();
-        let files = [name.clone(), own_ignore.clone(), lower_case.clone()];
+        let policy = format!("{name}{POLICY_SUFFIX}");
+        let files = [name.clone(), own_ignore.clone(), policy, lower_case.clone()];
         // Docker also accepts the default name in lower case.
         let accepted = match name.as_str() {
             "Dockerfile" => files.as_slice(),
-            _ => files.get(..2).unwrap_or_default(),
+            _ => files.get(..3).unwrap_or_default(),
         };
         let source = self.request.dockerfile_directory.as_deref();
         let source = source.unwrap_or("dockerfile");
         let (directory, received) = self.fetch(source, accepted, &[], DEFINITION).await?;
         line.add("transferring dockerfile:", received.bytes).await;
+        refuse_policy(&directory, name)?;
         let mut dockerfile = read(&directory, name)?;
         if dockerfile.is_none() && accepted.contains(&lower_case) {
             dockerfile = read(&directory, &lower_case)?;
@@ -250,10 +242,20 @@ fn missing(name: &str) -> Status {
 
 /// Finds the Dockerfile in a context.
 fn find_dockerfile(context: &Path, name: &str) -> Result<DefinitionFiles, Status> {
+    refuse_policy(context, name)?;
     Ok(DefinitionFiles {
         dockerfile: read(context, name)?.ok_or_else(|| missing(name))?,
         ignore: None,
     })
+}
+
+/// Refuses a Dockerfile with a policy beside it, also if the client does not know policies.
+fn refuse_policy(directory: &Path, dockerfile: &str) -> Result<(), Status> {
+    let policy = format!("{dockerfile}{POLICY_SUFFIX}");
+    match read(directory, &policy)? {
+        Some(_) => Err(Status::failed(policy_refusal(&policy))),
+        None => Ok(()),
+    }
 }
 
 /// Ends a line with the result of its work.

@@ -22,7 +22,7 @@ mod trees;
 use crate::executor::TaskRequest;
 use crate::kernel;
 use crate::payloads::{PayloadDirectory, Payloads, Readers};
-use crate::volumes::{Kind, NewVolume, Volumes};
+use crate::volumes::{Kind, Volumes};
 pub(crate) use layout::GuestDirectory;
 use owners::Owners;
 use source::Source;
@@ -227,15 +227,7 @@ impl Mounts {
         {
             return Err(no_tmpfs(&mount.target));
         }
-        let new = NewVolume {
-            name: mount.source.clone(),
-            driver: driver.name,
-            labels: options.labels.clone(),
-            options: driver.options,
-        };
-        let (volume, kind) =
-            self.volumes
-                .take(request.task, (&mount.target, mount.read_only), new)?;
+        let (volume, kind) = self.volumes.take_for(request, mount)?;
         let name = volume.name.as_str();
         let data = volume.mountpoint.as_path();
         let access = MountAccess {

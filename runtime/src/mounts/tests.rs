@@ -4,6 +4,7 @@ mod secrets;
 
 use super::*;
 use crate::payloads::tests as payloads;
+use crate::volumes::NewVolume;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;

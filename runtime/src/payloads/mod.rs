@@ -3,6 +3,7 @@
 //! ```text
 //! <memory>/<task id>/<i>/<name>    <i>: one directory for each directory of the task that has such files
 //!                    private/      files of the daemon that contain secrets
+//! <memory>/logs/<task id>          URL of the log's receiver, until the log is sent
 //! ```
 //! Owns: these directories (`memory` has their path), the content of the files with its placeholders
 //! replaced, and their owners.
@@ -26,6 +27,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use targets::{Target, Targets};
 use wsw_api::TaskId;
+use wsw_api::passwords::{self, LOKI_URL, Of};
 use wsw_api::payload::{PayloadKind, PayloadRef};
 use wsw_api::placeholders::PayloadFields;
 use wsw_api::runtime::{Error, Result};
@@ -35,6 +37,8 @@ use wsw_shim_common::users::User;
 
 /// Name of the directory of [`Payloads::private`].
 const PRIVATE: &str = "private";
+/// Name of the directory of [`Payloads::keep_log_url`].
+const LOGS: &str = "logs";
 
 /// Users that can read the files of a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -126,6 +130,29 @@ impl Payloads {
         Ok(directory)
     }
 
+    /// Writes the URL of a task's log receiver to a file, if its password comes from a secret. So the log is sent
+    /// on after a restart of the daemon, and after the task is gone.
+    pub(crate) async fn keep_log_url(&self, request: &TaskRequest) -> Result<Option<PathBuf>> {
+        let options = request.spec.log_driver.as_ref().map(|it| &it.options);
+        let Some(options) = options.filter(|it| passwords::names_secret(Of::Log, it)) else {
+            return Ok(None);
+        };
+        let resolved = passwords::resolve(Of::Log, options, &|name| password(request, name));
+        let url = resolved.map_err(Error::Invalid)?.remove(LOKI_URL);
+
+        let (memory, task) = (self.memory.clone(), request.task);
+        let write = move || {
+            memory::open(&memory)?;
+            let directory = memory.join(LOGS);
+            files::directory(&directory, 0o700)?;
+            let path = directory.join(task.to_string());
+            files::write_synced(&path, url.unwrap_or_default().as_bytes(), 0o600)
+                .map_err(|e| Error::io("store the password of the log's receiver", &e))?;
+            Ok(Some(path))
+        };
+        files::blocking(write).await?
+    }
+
     /// Returns true if the task has files here.
     pub(crate) fn has(&self, task: TaskId) -> bool {
         self.directory(task).exists()
@@ -152,7 +179,8 @@ impl Payloads {
 
     /// Removes the directory in memory before the daemon exits, unless a task has files in it.
     pub(crate) fn close(&self) {
-        // Fails if it is not empty.
+        // Both fail unless the directory is empty.
+        let _ = fs::remove_dir(self.memory.join(LOGS));
         let _ = fs::remove_dir(&self.memory);
     }
 
@@ -163,7 +191,7 @@ impl Payloads {
         for entry in fs::read_dir(&self.memory).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let task = name.to_str().and_then(|name| name.parse::<TaskId>().ok());
-            if task.is_some_and(|task| kept.contains(&task)) {
+            if name == LOGS || task.is_some_and(|task| kept.contains(&task)) {
                 continue;
             }
             if let Err(error) = files::remove_tree(&entry.path()) {
@@ -213,6 +241,15 @@ fn write_all(
         found.files.push((path.clone(), source));
     }
     Ok(directories.into_values().collect())
+}
+
+/// Returns the password in one of a task's secrets, without a last line break.
+pub(crate) fn password(request: &TaskRequest, name: &str) -> Result<String, String> {
+    let secret = passwords::secret(&request.spec.container, name)?;
+    let content = content(request, secret).map_err(|error| error.to_string())?;
+    let text = wsw_api::host_labels::secret_value(&content);
+    let text = text.map_err(|_| format!("the secret {name:?} is not text"))?;
+    Ok(text.to_owned())
 }
 
 /// Content of a task's file.

@@ -51,7 +51,8 @@ impl DeferredController {
         Box::pin(runtime.add_labelled(&mut request, &image)).await?;
         let chosen = runtime.choose(&request, image.clone())?;
         if let Some(shipper) = runtime.shipper.get() {
-            shipper.add(&request, &image).await?;
+            let url_file = runtime.payloads.keep_log_url(&request).await?;
+            shipper.add(&request, &image, url_file).await?;
         }
         Ok(self.inner.get_or_init(|| chosen))
     }

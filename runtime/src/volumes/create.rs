@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::io::Read;
 use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, volume_name};
+use wsw_api::passwords::{self, Of, Secrets};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::volume::transfer::PROJECT_PATH;
 use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
@@ -52,6 +53,16 @@ impl Volumes {
         new: NewVolume,
         user: Option<(TaskId, &str, bool)>,
     ) -> Result<Volume> {
+        self.make_with(new, user, &passwords::no_secrets)
+    }
+
+    /// `secrets` has the passwords for a plugin that creates the volume.
+    pub(super) fn make_with(
+        &self,
+        new: NewVolume,
+        user: Option<(TaskId, &str, bool)>,
+        secrets: Secrets<'_>,
+    ) -> Result<Volume> {
         let NewVolume {
             name,
             driver,
@@ -76,12 +87,9 @@ impl Volumes {
             let (plugin, endpoint) = (state.plugins.find(&driver))
                 .map_err(|why| Error::NoDriver(format!("create {name}: {why}")))?;
             if !state.volumes.contains_key(&name) {
-                self.create_in_plugin(
-                    &mut state,
-                    &name,
-                    (endpoint, options.clone()),
-                    CLIENT_PATIENCE,
-                )?;
+                let resolved = passwords::resolve(Of::Volume, &options, secrets)
+                    .map_err(|why| Error::Invalid(format!("create {name}: {why}")))?;
+                self.create_in_plugin(&mut state, &name, (endpoint, resolved), CLIENT_PATIENCE)?;
             }
             state.check_driver(&name, &plugin)?;
             options.insert(options::PLUGIN.to_owned(), plugin);

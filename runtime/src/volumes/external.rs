@@ -16,6 +16,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use wsw_api::passwords::{self, Of};
 use wsw_api::runtime::{Error, Result};
 
 /// Wait of a removal for the unmount.
@@ -248,7 +249,10 @@ fn mount(external: &External, data: &Path) -> Result<(), String> {
             rustix::io::Errno::NODEV => {
                 format!("the kernel of this node has no file system {kind:?}")
             }
-            error => format!("cannot mount {device} as {kind}: {error}"),
+            error => {
+                let device = passwords::hide_value(Of::Volume, "device", device);
+                format!("cannot mount {device} as {kind}: {error}")
+            }
         }
     })
 }

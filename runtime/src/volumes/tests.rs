@@ -308,3 +308,31 @@ fn readers_do_not_wait_for_all_new_volumes() {
     });
     assert_eq!(volumes.list().len(), COUNT);
 }
+
+#[test]
+fn a_password_from_a_secret_reaches_the_mount_and_not_the_disk() {
+    let directory = tempfile::tempdir().unwrap();
+    let volumes = opened(directory.path());
+    let options = [
+        ("type", "cifs"),
+        ("device", "//nas/a"),
+        ("o", "password=secret:nas"),
+    ];
+    let share = NewVolume {
+        options: options
+            .map(|(name, value)| (name.into(), value.into()))
+            .into(),
+        ..new("share")
+    };
+    let secrets = |name: &str| Ok(format!("word-of-{name}"));
+    let taken = volumes.take_with(TaskId::default(), ("/x", false), share, &secrets);
+    let (volume, Kind::External(mounted)) = taken.unwrap() else {
+        panic!("it is on a server");
+    };
+    assert_eq!(mounted.data, ["password=word-of-nas"]);
+    let stored = std::fs::read_to_string(volume.mountpoint.with_file_name("volume.json")).unwrap();
+    assert!(
+        stored.contains("secret:nas") && !stored.contains("word-of"),
+        "{stored}"
+    );
+}

@@ -4,6 +4,7 @@
 //! volumes that belong to one container.
 
 use super::{CLIENT_PATIENCE, Change, Kind, State, Volumes};
+use crate::executor::TaskRequest;
 use crate::kernel;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +13,9 @@ use std::path::Path;
 use std::time::Duration;
 use wsw_api::TaskId;
 use wsw_api::mount::volume_name;
+use wsw_api::passwords::{self, Of, Secrets};
 use wsw_api::runtime::{Error, Result};
+use wsw_api::spec::Mount;
 use wsw_api::standalone::Settings;
 use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 
@@ -35,11 +38,44 @@ impl State {
 impl Volumes {
     /// Returns the volume for a mount of a task and registers the use. A missing volume is created.
     /// Without a name, the volume belongs to the task alone and is identified by `target`.
-    pub(crate) fn take(
+    pub(crate) fn take_for(&self, request: &TaskRequest, mount: &Mount) -> Result<(Volume, Kind)> {
+        let options = mount.volume.clone().unwrap_or_default();
+        let driver = options.driver.unwrap_or_default();
+        let new = NewVolume {
+            name: mount.source.clone(),
+            driver: driver.name,
+            labels: options.labels,
+            options: driver.options,
+        };
+        let secrets = |name: &str| match request.standalone {
+            Some(_) => passwords::no_secrets(name),
+            None => crate::payloads::password(request, name),
+        };
+        self.take_with(
+            request.task,
+            (&mount.target, mount.read_only),
+            new,
+            &secrets,
+        )
+    }
+
+    #[cfg(test)]
+    pub(super) fn take(
+        &self,
+        task: TaskId,
+        at: (&str, bool),
+        new: NewVolume,
+    ) -> Result<(Volume, Kind)> {
+        self.take_with(task, at, new, &passwords::no_secrets)
+    }
+
+    /// Only the result's [`Kind`] has the passwords from secrets. The volume keeps their names.
+    pub(super) fn take_with(
         &self,
         task: TaskId,
         (target, read_only): (&str, bool),
         mut new: NewVolume,
+        secrets: Secrets<'_>,
     ) -> Result<(Volume, Kind)> {
         if new.name.is_empty() {
             new.name = own_name(task, target);
@@ -50,9 +86,14 @@ impl Volumes {
             let checked = self.checked_data(&new.name);
             checked.map_err(|why| Error::Invalid(format!("volume {}: {why}", new.name)))?;
         }
-        let volume = self.make(new, Some((task, target, read_only)))?;
-        let kind = Kind::of(&volume)
-            .map_err(|why| Error::Invalid(format!("volume {}: {why}", volume.name)))?;
+        let volume = self.make_with(new, Some((task, target, read_only)), secrets)?;
+        let kind = Kind::of(&volume).and_then(|kind| match kind {
+            Kind::External(_) => {
+                Kind::read(&passwords::resolve(Of::Volume, &volume.options, secrets)?)
+            }
+            other => Ok(other),
+        });
+        let kind = kind.map_err(|why| Error::Invalid(format!("volume {}: {why}", volume.name)))?;
         Ok((volume, kind))
     }
 

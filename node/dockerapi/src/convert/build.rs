@@ -23,6 +23,9 @@ const NANO: f64 = 1e9;
 
 /// Reads the parameters of a build.
 pub fn options(query: &Query) -> Result<Options> {
+    if let Some(name) = REFUSED.into_iter().find(|name| is_set(query, name)) {
+        return Err(super::unsupported(name));
+    }
     let text = |name: &str| query.get(name).unwrap_or_default();
     let names = query.all("t").filter(|name| !name.is_empty());
     let network = match text("networkmode") {
@@ -70,24 +73,28 @@ pub fn options(query: &Query) -> Result<Options> {
     })
 }
 
-/// Parameters that released versions accept, although they have no effect.
-const WITHOUT_EFFECT: [&str; 8] = [
-    "cachefrom",
+/// Parameters that would confine the steps of a build, and that the builder cannot apply.
+const REFUSED: [&str; 6] = [
     "cgroupparent",
     "cpusetcpus",
     "cpusetmems",
-    "cpushares",
     "isolation",
     "memswap",
     "securityopt",
 ];
+/// Parameters that released versions accept, although they have no effect.
+const WITHOUT_EFFECT: [&str; 2] = ["cachefrom", "cpushares"];
+
+fn is_set(query: &Query, name: &str) -> bool {
+    let mut values = query.all(name);
+    values.any(|value| !matches!(value, "" | "0" | "-1" | "null" | "[]" | "default"))
+}
 
 /// Returns a warning for each parameter that is set and has no effect.
 pub fn warnings(query: &Query) -> Vec<String> {
-    let is_set = |value| !matches!(value, "" | "0" | "null" | "[]" | "default");
     let ignored = WITHOUT_EFFECT
         .into_iter()
-        .filter(|name| query.all(name).any(is_set));
+        .filter(|name| is_set(query, name));
     ignored
         .map(|name| format!("[Warning] the parameter {name} is ignored"))
         .collect()

@@ -228,7 +228,7 @@ impl Container<'_> {
         api::HostConfig {
             log: api::LogConfig {
                 kind,
-                config: driver.options,
+                config: wsw_api::passwords::hide(wsw_api::passwords::Of::Log, &driver.options),
             },
             mode: self.network_mode(),
             port_bindings: Some(self.asked_bindings()),

@@ -5,6 +5,7 @@
 
 use super::{go_nanos, non_negative, refuse_unsupported, some_text, unsupported};
 use wsw_api::mount::Propagation;
+use wsw_api::passwords::{self, Of};
 use wsw_api::spec::{BindOptions, Mount, MountKind, TmpfsOptions, VolumeDriver, VolumeOptions};
 use wsw_api::{Error, Result};
 use wsw_engine_types::mount as api;
@@ -110,7 +111,8 @@ fn write_volume(options: &VolumeOptions) -> api::VolumeOptions {
         .as_ref()
         .map(|driver| wsw_engine_types::Driver {
             name: some_text(&driver.name),
-            options: (!driver.options.is_empty()).then(|| driver.options.clone()),
+            options: (!driver.options.is_empty())
+                .then(|| passwords::hide(Of::Volume, &driver.options)),
         });
     api::VolumeOptions {
         no_copy: options.no_copy.then_some(true),

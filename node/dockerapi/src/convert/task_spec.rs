@@ -7,6 +7,7 @@ use super::{
     confine, generic, go_nanos, health, mount, non_negative, payload, refuse_unsupported,
     some_list, some_text, unsupported,
 };
+use wsw_api::passwords::{self, Of};
 use wsw_api::spec::{
     ContainerSpec, LogDriver, Placement, Platform, ResourceRequirements, Resources,
     RestartCondition, RestartPolicy, Swap, TaskSpec,
@@ -229,7 +230,8 @@ pub fn write(store: &Store, spec: &TaskSpec, defaults: bool) -> api::TaskSpec {
         networks: super::network::write_attachments(store, spec),
         log_driver: spec.log_driver.as_ref().map(|driver| model::Driver {
             name: some_text(&driver.name),
-            options: (!driver.options.is_empty()).then(|| driver.options.clone()),
+            options: (!driver.options.is_empty())
+                .then(|| passwords::hide(Of::Log, &driver.options)),
         }),
         runtime: Some("container".into()),
         ..Default::default()

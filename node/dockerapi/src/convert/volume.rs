@@ -6,6 +6,7 @@ use crate::filters::Filters;
 use crate::time;
 use crate::volume_store::{NewVolume, Volume};
 use wsw_api::NodeId;
+use wsw_api::passwords::{self, Of};
 use wsw_api::volume::StandbyProgress;
 use wsw_api::volume::lease::Phase;
 use wsw_api::volume::settings::BackupSettings;
@@ -32,7 +33,7 @@ pub fn write(volume: &Volume, size: Option<u64>) -> api::Volume {
         labels: some(&volume.labels),
         mountpoint: Some(volume.mountpoint.display().to_string()),
         name: Some(volume.name.clone()),
-        options: some(&volume.options),
+        options: some(&passwords::hide(Of::Volume, &volume.options)),
         scope: Some("local".into()),
         usage,
     }
@@ -214,11 +215,13 @@ pub fn read(new: api::NewVolume) -> Result<NewVolume, ApiError> {
     if new.cluster.is_some_and(|cluster| !cluster.is_null()) {
         return Err(unsupported("ClusterVolumeSpec").into());
     }
+    let options = new.options.unwrap_or_default();
+    passwords::refuse_hidden(Of::Volume, &options)?;
     Ok(NewVolume {
         name: new.name.unwrap_or_default(),
         driver: new.driver.unwrap_or_default(),
         labels: new.labels.unwrap_or_default(),
-        options: new.options.unwrap_or_default(),
+        options,
     })
 }
 

@@ -122,7 +122,8 @@ fn settings(
         networks,
     };
     let config = create::with_defaults(config, &call.backend.local().defaults);
-    let settings = create::read(config, &context)?;
+    let mut settings = create::read(config, &context)?;
+    super::hidden_passwords::of_container(call, &mut settings.spec)?;
     // In other networks the target of a link may be created later.
     let on_bridge = settings
         .endpoints

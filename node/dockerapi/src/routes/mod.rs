@@ -22,6 +22,7 @@ pub mod events;
 pub mod exec;
 pub mod gateway;
 pub mod grants;
+mod hidden_passwords;
 pub mod hijack;
 pub mod images;
 pub mod keyvalue;

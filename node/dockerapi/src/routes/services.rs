@@ -8,7 +8,7 @@ use crate::error::{Answer, ApiError};
 use crate::filters::Filters;
 use crate::names;
 use crate::resolve;
-use crate::routes::{gateway, ownership, payloads, service_networks};
+use crate::routes::{gateway, hidden_passwords, ownership, payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
 use wsw_api::access::Kind;
 use wsw_api::control::{Rollback, Write};
@@ -100,7 +100,8 @@ pub async fn create(mut call: Call) -> Answer {
             names::choose(rand::random(), |name| store.service_by_name(name).is_some());
     }
     ownership::label(&call, Kind::Service, &mut spec.annotations)?;
-    changed_settings::check(&spec.task, None)?;
+    hidden_passwords::of_new_service(&call, &mut spec.task).await?;
+    changed_settings::check(&spec, None)?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
@@ -171,7 +172,8 @@ pub async fn update(mut call: Call) -> Answer {
     spec.task.host_network = has_host;
     service_networks::add_specs(&call, &mut spec.task).await?;
     let current = resolve::service(&call.view().await?, &call.name)?;
-    changed_settings::check(&spec.task, Some(&current.spec.task))?;
+    hidden_passwords::of_service(&mut spec.task, Some(&current))?;
+    changed_settings::check(&spec, Some(&current.spec))?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
@@ -229,10 +231,13 @@ pub(super) async fn check_image(
     Ok(())
 }
 
-/// Compares a Wasm image with the service's settings, if this node has it. Returns warnings.
+/// Compares an image with the service's settings, as far as this node knows it. Returns warnings.
 pub(super) async fn review_image(call: &Call, task: &TaskSpec) -> Result<Vec<String>, Error> {
     match call.backend.image(&task.container.image).await {
         Ok(image) => image.review(&task.container),
+        Err(_) if task.placement.is_for_containers() => {
+            wsw_api::labels::check_for_container(&task.container.labels).map(|()| Vec::new())
+        }
         Err(_) => Ok(Vec::new()),
     }
 }

@@ -55,6 +55,10 @@ pub async fn set_access(mut call: Call) -> Answer {
         (None, Some(_)) => return Err(ApiError::invalid("--audit-opt: it needs --audit-driver")),
         (Some(name), options) => {
             let options = options.unwrap_or_default();
+            if wsw_api::passwords::names_secret(wsw_api::passwords::Of::Log, &options) {
+                let why = "--audit-opt: only a service can take a password from a secret";
+                return Err(ApiError::invalid(why));
+            }
             access.audit = Some(LogDriver { name, options }).filter(|it| it.name != "none");
         }
     }

@@ -9,6 +9,7 @@ use crate::language::MAX_DOCKERFILE;
 use rustix::fs::FileType;
 use std::io::{self, Read};
 use std::path::Path;
+use wsw_api::image::{POLICY_SUFFIX, policy_refusal};
 use wsw_archive::{Owner, Renames, Root, UnpackOptions, path};
 
 /// Size of an unpacked context, or of an archive that `ADD` unpacks. A small compressed archive may
@@ -76,6 +77,10 @@ pub fn dockerfile(directory: &Path, name: &str) -> Result<Vec<u8>, Error> {
     let found = names.iter().find_map(|name| tree.find(name).ok());
     let shown = names.first().copied().unwrap_or_default();
     let node = found.ok_or_else(|| missing(shown))?;
+    let mut policies = names.iter().map(|name| format!("{name}{POLICY_SUFFIX}"));
+    if let Some(policy) = policies.find(|policy| tree.find(policy).is_ok()) {
+        return Err(Error::Failed(policy_refusal(&policy)));
+    }
     // An archive may have a pipe or device of this name.
     if node.kind() != FileType::RegularFile {
         return Err(missing(shown));

@@ -14,7 +14,7 @@ use crate::mounts::{DIRECTORY, Roots};
 use crate::oci::bundle::entries;
 use crate::oci::{bundle, copy};
 use crate::payloads::PayloadDirectory;
-use crate::volumes::{Kind, NewVolume, Volumes, own_name};
+use crate::volumes::{Kind, Volumes, own_name};
 use oci_spec::runtime as oci;
 use std::io;
 use std::os::fd::AsFd;
@@ -132,16 +132,7 @@ impl MountInputs<'_> {
 
     fn volume(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         let options = mount.volume.clone().unwrap_or_default();
-        let driver = options.driver.clone().unwrap_or_default();
-        let new = NewVolume {
-            name: mount.source.clone(),
-            driver: driver.name,
-            labels: options.labels.clone(),
-            options: driver.options,
-        };
-        let (volume, kind) =
-            self.volumes
-                .take(self.request.task, (&mount.target, mount.read_only), new)?;
+        let (volume, kind) = self.volumes.take_for(self.request, mount)?;
         self.volumes
             .activate(&volume, &kind, self.request.standalone.is_some())?;
         let mut binding = BindOptions::default();

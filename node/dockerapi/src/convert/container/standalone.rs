@@ -9,6 +9,7 @@ use crate::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use wsw_api::NetworkId;
+use wsw_api::passwords::{self, Of};
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{self, ContainerPort, Endpoint, NetworkMode, Standalone};
@@ -33,9 +34,17 @@ pub(in crate::convert) fn requested_mac(own: &Standalone) -> Option<String> {
     main.mac.map(hardware_text)
 }
 
-/// Returns the recorded `HostConfig`, without later changes.
+/// Returns the recorded `HostConfig`, without later changes and without passwords.
 pub(in crate::convert) fn host_config(own: &Standalone) -> HostConfig {
-    serde_json::from_str(&own.settings.host_config).unwrap_or_default()
+    let mut host: HostConfig = serde_json::from_str(&own.settings.host_config).unwrap_or_default();
+    if let Some(options) = host.log.as_mut().and_then(|log| log.config.as_mut()) {
+        *options = passwords::hide(Of::Log, options);
+    }
+    let mounts = host.mounts.iter_mut().flatten();
+    for options in mounts.filter_map(|it| it.volume.as_mut()?.driver.as_mut()?.options.as_mut()) {
+        *options = passwords::hide(Of::Volume, options);
+    }
+    host
 }
 
 /// Returns the options of the bind with this target, such as `ro,z`.

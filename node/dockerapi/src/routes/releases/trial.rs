@@ -8,7 +8,7 @@ use super::{data, images};
 use crate::call::Call;
 use crate::convert::{changed_settings, payload, service};
 use crate::error::ApiError;
-use crate::routes::service_networks;
+use crate::routes::{hidden_passwords, service_networks};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -340,6 +340,7 @@ impl Trial {
         }
         let mut spec = service::read(body)?;
         spec.task.host_network = has_host;
+        hidden_passwords::of_service(&mut spec.task, copy.service_by_name(&spec.annotations.name))?;
         service_networks::add_known_specs(copy, &mut spec.task);
         Ok(spec)
     }
@@ -359,7 +360,7 @@ impl Trial {
             return Err(Error::conflict(format!("it is not of the stack {stack}")).into());
         }
         if let Some(spec) = &spec {
-            changed_settings::check(&spec.task, current.map(|it| &it.task))?;
+            changed_settings::check(spec, current.map(|it| &**it))?;
         }
         let (action, details) = match (current, &spec) {
             (_, None) => (Action::Remove, Vec::new()),
