@@ -165,6 +165,26 @@ fn port_is_open_on_its_address_only(kind: Kind) {
         .line("service update -d --label-add wsw.publish.8081=127.0.0.1 app_web")
         .failed();
     assert!(refused.contains("publishes no port 8081"), "{refused}");
+
+    // Flags name addresses in the same way.
+    node.line("service update -d --publish-rm 80 --publish-add 127.0.0.1:8082:80 app_web")
+        .ok();
+    wait(0, ([127, 0, 0, 1], 8082).into(), true);
+    wait(1, (net.hosts[0].v4, 8082).into(), false);
+
+    // Nothing accepts a list of outbound addresses that it does not obey.
+    let list = "wsw.wasm.allow-outbound=127.0.0.1:1";
+    let refused = node
+        .line(&format!("service update -d --label-add {list} app_web"))
+        .failed();
+    assert!(refused.contains("set it on the containers"), "{refused}");
+    let updated = node.line(&format!(
+        "service update -d --container-label-add {list} app_web"
+    ));
+    match kind {
+        Kind::Container => assert!(updated.failed().contains("WebAssembly programs only")),
+        Kind::Wasm => drop(updated.ok()),
+    }
 }
 
 fn packs_stops_starts_and_restarts(kind: Kind) {

@@ -8,6 +8,7 @@
 //! Pure, except for environment files and the files of configs and secrets. Never: connects to a
 //! daemon.
 
+pub mod confinement;
 pub mod convert;
 pub mod depends_on;
 mod deploy;
@@ -44,7 +45,8 @@ use super::{
     text_file::{self, Unreadable},
 };
 
-/// Keys that a stack does not support: reported and ignored. `network_mode` may be `host`.
+/// Keys that a stack does not support: reported and ignored, unless [`confinement`] has dealt with them.
+/// `network_mode` may be `host`.
 const UNSUPPORTED: [&str; 16] = [
     "build",
     "cgroup_parent",
@@ -182,25 +184,27 @@ impl Files {
 
     /// Merges the files for deployment: reports what a stack does not support, and requires an
     /// image for every service.
-    pub fn deployable(&self) -> Result<Value, Error> {
-        let config = self.load(true).map_err(|refusal| match refusal {
+    pub fn deployable(&self, namespace: convert::Namespace<'_>) -> Result<Value, Error> {
+        let mut config = self.load(true).map_err(|refusal| match refusal {
             Refusal::Forbidden(keys) => Error::Plain(format!(
                 "compose file contains unsupported options:\n\n{}\n",
                 explained(&keys)
             )),
             Refusal::Said(text) => Error::Plain(text),
         })?;
+        let all = config.get_mut("services").and_then(Value::as_object_mut);
+        for (name, service) in all.into_iter().flatten() {
+            confinement::apply(namespace, service)
+                .map_err(|why| Error::Plain(format!("services.{name}.{why}")))?;
+        }
         let used = self.used_keys();
-        let mut services = config["services"].as_object().into_iter().flatten();
-        let has_other_mode = services.any(|(_, service)| {
-            let mode = service["network_mode"].as_str();
-            mode.is_some_and(|mode| mode != convert::HOST_MODE)
-        });
-        let unsupported: Vec<&str> = UNSUPPORTED
-            .into_iter()
-            .filter(|key| used.contains(key))
-            .filter(|key| *key != "network_mode" || has_other_mode)
-            .collect();
+        let is_left = |key: &&str| {
+            project::entries(&config["services"]).any(|(_, service)| {
+                let value = &service[*key];
+                !value.is_null() && (*key != "network_mode" || value != convert::HOST_MODE)
+            })
+        };
+        let unsupported: Vec<&str> = UNSUPPORTED.into_iter().filter(is_left).collect();
         if !unsupported.is_empty() {
             output::warn(&format!(
                 "Ignoring unsupported options: {}\n",

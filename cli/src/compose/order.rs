@@ -144,7 +144,10 @@ const SERVICE: Part = Part {
                 "ipv6_address",
             ])),
         ),
-        ("ports", &keys(&["mode", "target", "published", "protocol"])),
+        (
+            "ports",
+            &keys(&["mode", "host_ip", "target", "published", "protocol"]),
+        ),
         ("ulimits", &map_of(&keys(&["soft", "hard"]))),
         (
             "volumes",

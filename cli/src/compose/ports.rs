@@ -3,7 +3,6 @@
 use serde_json::{Value, json};
 
 use super::{
-    Context,
     fields::{self, put},
     scalar,
 };
@@ -20,7 +19,7 @@ pub struct Binding {
     pub protocol: String,
 }
 
-pub fn all(ports: &Value, context: &Context) -> Result<Value, String> {
+pub fn all(ports: &Value) -> Result<Value, String> {
     let mut all = Vec::new();
     for port in ports.as_array().into_iter().flatten() {
         if port.is_object() {
@@ -32,7 +31,6 @@ pub fn all(ports: &Value, context: &Context) -> Result<Value, String> {
         // docker sorts by the port's text.
         bindings.sort_by_key(|binding| format!("{}/{}", binding.target, binding.protocol));
         for binding in bindings {
-            warn_of_address(&binding, context);
             all.extend(
                 (binding.host.0..=binding.host.1).map(|published| config(&binding, published)),
             );
@@ -41,43 +39,21 @@ pub fn all(ports: &Value, context: &Context) -> Result<Value, String> {
     Ok(all.into())
 }
 
-fn warn_of_address(binding: &Binding, context: &Context) {
-    let Binding {
-        address,
-        host,
-        target,
-        protocol,
-    } = binding;
-    if address.is_empty() || address == "0.0.0.0" {
-        return;
-    }
-    let shown = if address.contains(':') {
-        format!("[{address}]")
-    } else {
-        address.clone()
-    };
-    let range = match host {
-        (0, 0) => String::new(),
-        (first, last) if first == last => first.to_string(),
-        (first, last) => format!("{first}-{last}"),
-    };
-    context.warn(format!(
-        "ignoring IP-address ({shown}:{range}:{target}/{protocol}) service will listen on '0.0.0.0'"
-    ));
-}
-
 fn config(binding: &Binding, published: u64) -> Value {
     let mut port =
         json!({"mode": "ingress", "target": binding.target, "protocol": binding.protocol});
     if published != 0 {
         port["published"] = published.into();
     }
+    if !binding.address.is_empty() {
+        port["host_ip"] = binding.address.as_str().into();
+    }
     port
 }
 
 fn long(port: &Value) -> Value {
     let mut map = serde_json::Map::new();
-    for key in ["mode", "protocol"] {
+    for key in ["mode", "protocol", "host_ip"] {
         put(&mut map, key, port[key].clone());
     }
     for key in ["target", "published"] {

@@ -109,7 +109,7 @@ pub fn canonical(service: &Value, context: &Context) -> Result<Value, String> {
         map.insert("logging".into(), logging(value));
     }
     put(&mut map, "networks", networks(&service["networks"]));
-    put(&mut map, "ports", ports::all(&service["ports"], context)?);
+    put(&mut map, "ports", ports::all(&service["ports"])?);
     if let Some(value) = given(service, "stop_grace_period") {
         map.insert(
             "stop_grace_period".into(),

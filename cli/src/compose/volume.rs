@@ -68,16 +68,15 @@ fn long(volume: &Value) -> Map<String, Value> {
     for key in ["type", "source", "target", "read_only", "consistency"] {
         put(&mut map, key, volume[key].clone());
     }
-    for (part, key) in [
-        ("bind", "propagation"),
-        ("volume", "nocopy"),
-        ("tmpfs", "size"),
+    for (part, keys) in [
+        ("bind", ["propagation", "recursive"]),
+        ("volume", ["nocopy", "subpath"]),
+        ("tmpfs", ["size", "mode"]),
     ] {
         if let Some(options) = given(volume, part) {
             let mut kept = Map::new();
-            put(&mut kept, key, options[key].clone());
-            if part == "volume" {
-                put(&mut kept, "subpath", options["subpath"].clone());
+            for key in keys {
+                put(&mut kept, key, options[key].clone());
             }
             map.insert(part.into(), kept.into());
         }

@@ -5,7 +5,6 @@ use std::{
     cell::RefCell,
     collections::{BTreeSet, VecDeque},
     io::{self, Write},
-    path::Path,
     sync::Arc,
     time::Instant,
 };
@@ -295,12 +294,7 @@ impl Builder<'_> {
                 dockerfile,
                 is_inline,
             } => {
-                let opened = match is_inline {
-                    true => Context::with_dockerfile(path, dockerfile.as_bytes()),
-                    false => {
-                        Context::open(path, &Path::new(path).join(dockerfile).to_string_lossy())
-                    }
-                };
+                let opened = Context::of_project(path, dockerfile, *is_inline);
                 let context = opened.map_err(Error::Plain)?;
                 query.push(("dockerfile", context.dockerfile.clone()));
                 Arc::new(move |out| context.pack(out))

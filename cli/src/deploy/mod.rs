@@ -15,7 +15,7 @@ mod release;
 mod translate;
 pub mod unattended;
 
-use std::{path::Path, process::Stdio};
+use std::{collections::BTreeMap, path::Path, process::Stdio};
 
 use release::Review;
 use wsw_api::source::Deployment;
@@ -87,14 +87,11 @@ async fn deploy(
     source: Option<&Deployment>,
 ) -> Result<(), Error> {
     let here = std::env::current_dir()?;
-    let variables = source
-        .map(|it| project::variables_of(&it.variables))
-        .transpose();
-    let variables = variables.map_err(|why| Error::Plain(format!("--env-secret: {why}")))?;
     let project = project::load(project::Options {
         directory: here.clone(),
-        environment: variables.unwrap_or_else(compose::environment),
-        is_checkout: source.is_some(),
+        // A source has no variables of the node.
+        environment: source.map_or_else(compose::environment, |_| BTreeMap::new()),
+        env_secret: source.map(|it| it.variables.as_slice()),
         files: matches.list("file"),
         env_files: matches.list("env-file"),
         name: matches.text_or("project-name", ""),

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use wsw_engine_types::{
     Driver, Empty,
-    network::Port,
     service::{EndpointSpec, Mode, Ratio, Replicated, ReplicatedJob, ServiceSpec, UpdateConfig},
     task::{
         Amounts, ContainerSpec, CredentialSpec, DiscreteResource, Dns, GenericResource,
@@ -23,7 +22,11 @@ use crate::{
     },
     errors::Error,
     request::{part, set},
-    spec::{capabilities, environment, mounts, ports},
+    spec::{
+        capabilities, environment, mounts,
+        port_addresses::{self, AddressedPort},
+        ports,
+    },
 };
 
 pub const UPDATE_FLAGS: [&str; 6] = [
@@ -82,13 +85,19 @@ pub fn spec(matches: &Matches, image: &str, args: &[String]) -> Result<ServiceSp
         log_driver: log_driver(matches),
         ..Default::default()
     };
+    let (given, mut labels) = (
+        published(matches.list("publish"))?,
+        pairs(matches.list("label")),
+    );
+    port_addresses::add_labels(&given, &mut labels)
+        .map_err(|why| Error::Plain(format!("--publish: {why}")))?;
     let endpoint = EndpointSpec {
         mode: set(matches.text_or("endpoint-mode", "vip").to_lowercase()),
-        ports: set(published(matches.list("publish"))?),
+        ports: set(port_addresses::ports(&given)),
     };
     Ok(ServiceSpec {
         name: text(matches, "name"),
-        labels: Some(pairs(matches.list("label"))),
+        labels: Some(labels),
         task: Some(task),
         mode: Some(mode),
         update,
@@ -110,7 +119,7 @@ pub fn parsed<T>(list: &[String], parse: fn(&str) -> Result<T, String>) -> Resul
         .collect()
 }
 
-pub fn published(list: &[String]) -> Result<Vec<Port>, Error> {
+pub fn published(list: &[String]) -> Result<Vec<AddressedPort>, Error> {
     let mut all = Vec::new();
     for text in list {
         all.extend(ports::parse(text).map_err(Error::Plain)?);

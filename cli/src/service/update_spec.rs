@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use wsw_api::labels::PUBLISH;
 use wsw_engine_types::{
+    Map,
     mount::Mount,
     network::Port,
     task::{GenericResource, Preference, Ulimit},
@@ -18,7 +20,7 @@ use crate::{
     errors::Error,
     json::text,
     request::{part, read},
-    spec::{capabilities, environment, mounts},
+    spec::{capabilities, environment, mounts, port_addresses},
 };
 
 /// Applies all flags except those whose names must be resolved (networks, secrets, configs, image).
@@ -54,7 +56,13 @@ pub fn change(spec: &mut Value, matches: &Matches) -> Result<(), Error> {
     }
     if matches.any_changed(&["publish-add", "publish-rm"]) {
         let current = read(&spec["EndpointSpec"]["Ports"])?.unwrap_or_default();
-        spec["EndpointSpec"]["Ports"] = part(&published(current, matches)?);
+        let ports = published(current, matches)?;
+        let mut labels = read(&spec["Labels"])?.unwrap_or_default();
+        change_addresses(&ports, &mut labels, matches)?;
+        spec["EndpointSpec"]["Ports"] = part(&ports);
+        if !labels.is_empty() || spec["Labels"].is_object() {
+            spec["Labels"] = part(&labels);
+        }
     }
     let task = &mut spec["TaskTemplate"];
     prune(&mut task["ContainerSpec"]);
@@ -442,19 +450,53 @@ fn published(current: Vec<Port>, matches: &Matches) -> Result<Vec<Port>, Error> 
         )
     };
     let removed = options::published(matches.list("publish-rm"))?;
-    let removed: BTreeSet<_> = removed.iter().map(target).collect();
+    let removed: BTreeSet<_> = removed.iter().map(|it| target(&it.port)).collect();
     let before: BTreeMap<String, Port> = current
         .into_iter()
         .map(|port| (identity(&port), port))
         .collect();
     let added = options::published(matches.list("publish-add"))?;
-    let added = added
-        .into_iter()
-        .filter(|port| !before.contains_key(&identity(port)));
+    let added = port_addresses::ports(&added).into_iter();
+    let added = added.filter(|port| !before.contains_key(&identity(port)));
     let kept = before
         .values()
         .filter(|port| !removed.contains(&target(port)));
     let mut list: Vec<Port> = kept.cloned().chain(added).collect();
     list.sort_by_key(identity);
     Ok(list)
+}
+
+/// Gives the ports of `--publish-add` their addresses, and removes those of ports that are gone. A port that is
+/// added again without an address keeps the ones that it has.
+fn change_addresses(ports: &[Port], labels: &mut Map, matches: &Matches) -> Result<(), Error> {
+    let refused = |why: String| Error::Plain(format!("--publish-add: {why}"));
+    let added = options::published(matches.list("publish-add"))?;
+    let mut given: Map = values::pairs(matches.list("label-add"));
+    given.retain(|name, _| name.starts_with(PUBLISH));
+    let typed = given.clone();
+    port_addresses::add_labels(&added, &mut given).map_err(refused)?;
+
+    for port in ports
+        .iter()
+        .filter(|port| added.iter().all(|it| it.port != **port))
+    {
+        let name = port_addresses::label(port);
+        let is_changed = given
+            .get(&name)
+            .is_some_and(|new| labels.get(&name) != Some(new));
+        if is_changed {
+            let number = name.trim_start_matches(PUBLISH);
+            return Err(refused(format!(
+                "all uses of port {number} need the same addresses"
+            )));
+        }
+    }
+
+    // The daemon refuses a label that was typed for no port.
+    let used: BTreeSet<String> = ports.iter().map(port_addresses::label).collect();
+    labels.retain(|name, _| {
+        !name.starts_with(PUBLISH) || used.contains(name) || typed.contains_key(name)
+    });
+    labels.extend(given);
+    Ok(())
 }

@@ -4,4 +4,5 @@
 pub mod capabilities;
 pub mod environment;
 pub mod mounts;
+pub mod port_addresses;
 pub mod ports;

@@ -1,8 +1,9 @@
-//! Published ports: `-p 8080:80`, ranges, and the long form
-//! `published=…,target=…,protocol=…,mode=…`.
+//! Published ports: `-p [127.0.0.1:]8080:80`, ranges, and the long form
+//! `published=…,target=…,protocol=…,mode=…,host_ip=…`.
 
 use wsw_engine_types::network::Port;
 
+use super::port_addresses::{self, AddressedPort};
 use crate::{args::values, request::set};
 
 const HIGHEST_PORT: u32 = 65_535;
@@ -12,12 +13,14 @@ pub fn check(value: &str) -> Result<(), String> {
 }
 
 /// Parses one `--publish`; a range gives several ports.
-pub fn parse(value: &str) -> Result<Vec<Port>, String> {
+pub fn parse(value: &str) -> Result<Vec<AddressedPort>, String> {
     if is_long(value) {
-        long(value).map(|port| vec![port])
-    } else {
-        short(value)
+        return long(value).map(|port| vec![port]);
     }
+    let mut parts = value.rsplitn(3, ':');
+    let address = port_addresses::parse(parts.nth(2).unwrap_or_default())?;
+    let ports = short(value)?.into_iter();
+    Ok(ports.map(|port| AddressedPort { port, address }).collect())
 }
 
 /// Reports whether the value has the long form, which contains `word=word`.
@@ -38,7 +41,8 @@ fn config(protocol: &str, target: u32, published: u32, mode: &str) -> Port {
     }
 }
 
-fn long(value: &str) -> Result<Port, String> {
+fn long(value: &str) -> Result<AddressedPort, String> {
+    let mut address = None;
     let (mut protocol, mut mode, mut target, mut published) =
         (String::from("tcp"), String::from("ingress"), 0, 0);
     for field in values::split_csv(value)? {
@@ -55,6 +59,7 @@ fn long(value: &str) -> Result<Port, String> {
                     "invalid publish mode value ({value}): must be either 'ingress' or 'host'"
                 ));
             }
+            "host_ip" => address = port_addresses::parse(value)?,
             "target" => target = number("target", value)?,
             "published" => published = number("published", value)?,
             _ => return Err(format!("invalid field key: {key}")),
@@ -63,7 +68,8 @@ fn long(value: &str) -> Result<Port, String> {
     if target == 0 {
         return Err("missing mandatory field 'target'".into());
     }
-    Ok(config(&protocol, target, published, &mode))
+    let port = config(&protocol, target, published, &mode);
+    Ok(AddressedPort { port, address })
 }
 
 fn number(what: &str, value: &str) -> Result<u32, String> {
@@ -85,18 +91,9 @@ fn short(value: &str) -> Result<Vec<Port>, String> {
     let (rest, container) = value
         .rsplit_once(':')
         .map_or(("", value), |(rest, container)| (rest, container));
-    let (address, host) = rest
-        .rsplit_once(':')
-        .map_or(("", rest), |(address, host)| (address, host));
+    let host = rest.rsplit(':').next().unwrap_or_default();
     let (container, protocol) = container.split_once('/').unwrap_or((container, "tcp"));
     let protocol = if protocol.is_empty() { "tcp" } else { protocol };
-    if !address.is_empty() {
-        let bare = address.trim_start_matches('[').trim_end_matches(']');
-        return Err(match bare.parse::<std::net::IpAddr>() {
-            Ok(_) => "hostip is not supported".into(),
-            Err(_) => format!("invalid IP address: {bare}"),
-        });
-    }
     if container.is_empty() {
         return Err(format!("no port specified: {value}<empty>"));
     }
@@ -141,6 +138,10 @@ fn range(text: &str) -> Option<(u32, u32)> {
 mod unit {
     use super::*;
 
+    fn parse(value: &str) -> Result<Vec<Port>, String> {
+        super::parse(value).map(|all| port_addresses::ports(&all))
+    }
+
     #[test]
     fn parses_short_and_long_forms() {
         assert_eq!(
@@ -165,8 +166,8 @@ mod unit {
     fn refuses_bad_ports_like_docker() {
         assert_eq!(parse("x").unwrap_err(), "invalid containerPort: x");
         assert_eq!(
-            parse("127.0.0.1:80:80").unwrap_err(),
-            "hostip is not supported"
+            parse("localhost:80:80").unwrap_err(),
+            "invalid IP address: localhost"
         );
         assert_eq!(
             parse("published=1").unwrap_err(),

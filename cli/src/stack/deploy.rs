@@ -51,7 +51,7 @@ pub async fn config(_: Session, matches: Matches) -> Result<(), Error> {
 pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let stack = &matches.args[0];
     check_name(stack)?;
-    let config = files(&matches)?.deployable()?;
+    let config = files(&matches)?.deployable(Namespace(stack))?;
     let resolve = matches.text_or("resolve-image", "always");
     if !["always", "changed", "never"].contains(&resolve) {
         return Err(Error::Plain(format!(

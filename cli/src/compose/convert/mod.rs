@@ -27,6 +27,8 @@ pub const IMAGE: &str = "com.docker.stack.image";
 pub const DEFAULT_NETWORK: &str = "default";
 /// Value of `network_mode` that a stack supports, and the name of the network that it means.
 pub const HOST_MODE: &str = "host";
+/// Key of the canonical form that no file has: the security option of this name.
+pub const NO_NEW_PRIVILEGES: &str = "no-new-privileges";
 
 /// Name of a stack, the prefix of its objects' names.
 #[derive(Clone, Copy)]

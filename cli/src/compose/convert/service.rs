@@ -12,13 +12,19 @@ use wsw_engine_types::{
     },
 };
 
-use super::{super::fields, DEFAULT_NETWORK, HOST_MODE, IMAGE, Namespace, attached, field, mounts};
+use super::{
+    super::fields, DEFAULT_NETWORK, HOST_MODE, IMAGE, NO_NEW_PRIVILEGES, Namespace, attached,
+    field, mounts,
+};
 use crate::{
     args::values,
     payload::reference::Reference,
     request::{part, read, set},
     service::options,
-    spec::capabilities,
+    spec::{
+        capabilities,
+        port_addresses::{self, AddressedPort},
+    },
 };
 
 /// References of a service to secrets and configs, by name.
@@ -53,6 +59,8 @@ pub fn spec(
     let mut labels = namespace.labels(&deploy["labels"]);
     let image = field::<String>(&service["image"])?;
     labels.insert(IMAGE.into(), image.unwrap_or_default());
+    let ports = published(&service["ports"])?;
+    port_addresses::add_labels(&ports, &mut labels).map_err(|why| format!("ports: {why}"))?;
     let spec = ServiceSpec {
         name: Some(namespace.scope(key)),
         labels: Some(labels),
@@ -61,7 +69,7 @@ pub fn spec(
         update: update(&deploy["update_config"])?,
         rollback: update(&deploy["rollback_config"])?,
         networks: None,
-        endpoint: Some(endpoint(service)?),
+        endpoint: Some(endpoint(deploy, port_addresses::ports(&ports))),
     };
     Ok((spec, references))
 }
@@ -119,7 +127,10 @@ fn container(
         stop_grace_period: grace_period
             .is_string()
             .then(|| fields::nanos(grace_period)),
-        privileges: Some(privileges(&service["credential_spec"])?),
+        privileges: Some(Privileges {
+            no_new_privileges: field(&service[NO_NEW_PRIVILEGES])?,
+            ..privileges(&service["credential_spec"])?
+        }),
         init: service["init"].as_bool(),
         capability_add: set(add),
         capability_drop: set(drop),
@@ -392,19 +403,26 @@ fn update(config: &Value) -> Result<Option<UpdateConfig>, String> {
     }))
 }
 
-fn endpoint(service: &Value) -> Result<EndpointSpec, String> {
-    let mode = service["deploy"]["endpoint_mode"].as_str();
-    let ports = service["ports"].as_array().into_iter().flatten();
-    let ports = ports.map(|port| {
-        Ok(Port {
-            name: field(&port["name"])?,
-            protocol: field(&port["protocol"])?,
-            target: field(&port["target"])?,
-            published: field(&port["published"])?,
-            mode: field(&port["mode"])?,
+/// Reads the ports of a service in canonical form.
+fn published(ports: &Value) -> Result<Vec<AddressedPort>, String> {
+    let ports = ports.as_array().into_iter().flatten().map(|port| {
+        let address = port_addresses::parse(port["host_ip"].as_str().unwrap_or_default());
+        Ok(AddressedPort {
+            address: address.map_err(|why| format!("ports.host_ip: {why}"))?,
+            port: Port {
+                name: field(&port["name"])?,
+                protocol: field(&port["protocol"])?,
+                target: field(&port["target"])?,
+                published: field(&port["published"])?,
+                mode: field(&port["mode"])?,
+            },
         })
     });
-    let mut ports = ports.collect::<Result<Vec<Port>, String>>()?;
+    ports.collect()
+}
+
+fn endpoint(deploy: &Value, mut ports: Vec<Port>) -> EndpointSpec {
+    let mode = deploy["endpoint_mode"].as_str();
     ports.sort_by_key(|port| {
         (
             port.target,
@@ -413,10 +431,10 @@ fn endpoint(service: &Value) -> Result<EndpointSpec, String> {
             port.mode.clone(),
         )
     });
-    Ok(EndpointSpec {
+    EndpointSpec {
         mode: set(mode.unwrap_or_default().to_lowercase()),
         ports: set(ports),
-    })
+    }
 }
 
 /// Collects the references of a service to secrets or configs.

@@ -10,7 +10,13 @@ use serde_json::{Map, Value, json};
 use wsw_api::labels::{self, BACKUP_SECRET, HTTP_AUTH, HTTP_ERROR_PAGE, HTTP_TLS};
 
 use super::{
-    dotenv, entries, forms::Origin, items, short::default, take, texts, variables::Variables,
+    dotenv::{self, Format},
+    entries,
+    forms::Origin,
+    items,
+    short::default,
+    take, texts,
+    variables::Variables,
 };
 
 /// Removes the services whose profiles are not active, and returns their names.
@@ -165,21 +171,17 @@ fn service(service: &mut Value, variables: &Variables) -> Result<(), String> {
     let mut values: BTreeMap<String, String> = own.collect();
     for file in items(&take(service, "env_file")) {
         let path = Path::new(file["path"].as_str().unwrap_or_default());
-        let stand_in = variables.dot_env.as_ref().filter(|it| !it.is_empty());
-        if let Some(all) = stand_in.filter(|_| path.ends_with(".env") && !path.exists()) {
-            values.extend(all.clone());
-            continue;
-        }
-        match file["format"].as_str() {
-            _ if file["required"] == false && !path.exists() => {}
-            None => dotenv::read(path, variables, &mut values)?,
-            Some("raw") => dotenv::read_raw(path, variables, &mut values)?,
+        let format = match file["format"].as_str() {
+            _ if file["required"] == false && !dotenv::exists(path, variables) => continue,
+            None => Format::Compose,
+            Some("raw") => Format::Raw,
             Some(_) => return Err("env_file.format: must be raw".into()),
-        }
+        };
+        dotenv::add(path, format, variables, &mut values)?;
     }
     let mut labels = BTreeMap::new();
     for path in texts(&take(service, "label_file")) {
-        dotenv::read(Path::new(path), variables, &mut labels)?;
+        dotenv::add(Path::new(path), Format::Compose, variables, &mut labels)?;
     }
     for (key, values) in [("environment", values), ("labels", labels)] {
         values

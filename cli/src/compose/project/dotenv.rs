@@ -21,40 +21,96 @@ fn text(path: &Path) -> Result<String, String> {
     Ok(text.replace(line_end, "\n"))
 }
 
-/// Adds the variables of a file. Its values may use the project's variables, and earlier ones.
-pub(super) fn read(path: &Path, project: &Variables, into: &mut Values) -> Result<(), String> {
+/// Variables of a file in their order, each with its statement as it is written.
+type Statements = Vec<(String, String)>;
+
+#[derive(Clone, Copy)]
+pub(super) enum Format {
+    Compose,
+    /// Without quotes and without replacement.
+    Raw,
+}
+
+/// Adds the variables of a file that the project names. In a source, its secret takes precedence.
+pub(super) fn add(
+    path: &Path,
+    format: Format,
+    project: &Variables,
+    into: &mut Values,
+) -> Result<(), String> {
+    let secret = project.env_secret.as_ref();
+    let written = match format {
+        _ if !path.exists() && secret.is_some_and(|it| it.is_own(path)) => Vec::new(),
+        Format::Compose => Vec::from_iter(read(path, project, into)?.into_iter().map(|it| it.0)),
+        Format::Raw => read_raw(path, project, into)?,
+    };
+    into.extend(
+        secret
+            .into_iter()
+            .flat_map(|it| it.values_for(path, &written)),
+    );
+    Ok(())
+}
+
+/// True if [`add`] has something to read.
+pub(super) fn exists(path: &Path, project: &Variables) -> bool {
+    path.exists()
+        || project
+            .env_secret
+            .as_ref()
+            .is_some_and(|it| it.is_own(path))
+}
+
+/// Adds the variables of a file as it is. Its values may use the project's variables, and earlier ones.
+pub(super) fn read(
+    path: &Path,
+    project: &Variables,
+    into: &mut Values,
+) -> Result<Statements, String> {
     parse(&text(path)?, project, into).map_err(|why| format!("{}: {why}", path.display()))
 }
 
-/// Adds the variables of a file with `format: raw`, which has no quotes and no replacement.
-pub(super) fn read_raw(path: &Path, project: &Variables, into: &mut Values) -> Result<(), String> {
-    let text = text(path)?;
+/// Returns the names of the variables that it has added.
+fn read_raw(path: &Path, project: &Variables, into: &mut Values) -> Result<Vec<String>, String> {
+    let (text, mut names) = (text(path)?, Vec::new());
     let lines = text.lines().map(str::trim_start);
     for line in lines.filter(|line| !line.starts_with('#')) {
         let inherited = || Some((line, project.values.get(line)?.as_str()));
-        let pair = line.split_once('=').or_else(inherited);
-        into.extend(pair.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        if let Some((name, value)) = line.split_once('=').or_else(inherited) {
+            into.insert(name.to_owned(), value.to_owned());
+            names.push(name.to_owned());
+        }
     }
-    Ok(())
+    Ok(names)
 }
 
-pub(super) fn parse(text: &str, project: &Variables, into: &mut Values) -> Result<(), String> {
-    let mut rest = text.trim_start();
+pub(super) fn parse(
+    text: &str,
+    project: &Variables,
+    into: &mut Values,
+) -> Result<Statements, String> {
+    let (mut rest, mut statements) = (text.trim_start(), Statements::new());
     while !rest.is_empty() {
-        let next = statement(rest, project, into).map_err(|why| {
+        let (name, next) = statement(rest, project, into).map_err(|why| {
             let before = text.strip_suffix(rest).unwrap_or_default();
             format!("line {}: {why}", 1 + before.matches('\n').count())
-        });
-        rest = next?.trim_start();
+        })?;
+        let written = rest.strip_suffix(next).unwrap_or_default().trim_end();
+        statements.extend(name.map(|name| (name.to_owned(), written.to_owned())));
+        rest = next.trim_start();
     }
-    Ok(())
+    Ok(statements)
 }
 
-/// Reads one comment or variable. Returns the text behind it.
-fn statement<'a>(text: &'a str, project: &Variables, into: &mut Values) -> Result<&'a str, String> {
+/// Reads one comment or variable. Returns the variable's name, and the text behind it.
+fn statement<'a>(
+    text: &'a str,
+    project: &Variables,
+    into: &mut Values,
+) -> Result<(Option<&'a str>, &'a str), String> {
     let line = |text: &'a str| text.split_once('\n').unwrap_or((text, ""));
     if text.starts_with('#') {
-        return Ok(line(text).1);
+        return Ok((None, line(text).1));
     }
     let exported = text
         .strip_prefix("export")
@@ -73,7 +129,7 @@ fn statement<'a>(text: &'a str, project: &Variables, into: &mut Values) -> Resul
                 .get(name)
                 .map(|it| (name.to_owned(), it.clone())),
         );
-        return Ok(rest);
+        return Ok((Some(name), rest));
     };
     let rest = rest.trim_start_matches([' ', '\t']);
     let (template, rest) = match rest.split_at_checked(1) {
@@ -90,7 +146,7 @@ fn statement<'a>(text: &'a str, project: &Variables, into: &mut Values) -> Resul
         name.to_owned(),
         value.map_err(|why| format!("{name}: {why}"))?,
     );
-    Ok(rest)
+    Ok((Some(name), rest))
 }
 
 /// Reads up to the closing quote. In the result, a literal dollar sign is `$$`.

@@ -8,6 +8,7 @@
 
 mod complete;
 mod dotenv;
+mod env_secret;
 mod files;
 mod forms;
 mod keys;
@@ -25,6 +26,7 @@ use std::{
 use serde_json::Value;
 
 pub use complete::{label_payloads, payload_in};
+pub use env_secret::EnvSecret;
 pub use short::IS_RELATIVE;
 use variables::Variables;
 
@@ -49,8 +51,8 @@ pub struct Options<'a> {
     /// Current directory.
     pub directory: PathBuf,
     pub environment: BTreeMap<String, String>,
-    /// The project is the checkout of a source. Its environment then stands for a missing `.env`.
-    pub is_checkout: bool,
+    /// For the checkout of a source: the content of its `--env-secret`, which may be empty.
+    pub env_secret: Option<&'a [u8]>,
     pub files: &'a [String],
     pub env_files: &'a [String],
     pub name: &'a str,
@@ -68,21 +70,28 @@ pub struct Project {
     pub disabled: Vec<String>,
     /// The environment and `.env`.
     pub variables: BTreeMap<String, String>,
+    /// It is the checkout of a source.
+    pub is_checkout: bool,
+    pub env_secret: Option<EnvSecret>,
     pub warnings: Vec<String>,
 }
 
 pub fn load(options: Options<'_>) -> Result<Project, String> {
     let here = &options.directory;
+    let is_checkout = options.env_secret.is_some();
+    let secret = EnvSecret::parse(options.env_secret.unwrap_or_default(), here);
+    let secret = secret.map_err(|why| format!("--env-secret: {why}"))?;
     let mut environment = options.environment.clone();
+    environment.extend(secret.iter().flat_map(|it| it.values.clone()));
     // As Compose does, for shells that lack it. A checkout does not last, so there `${PWD}/data` is `./data`.
-    let current = if options.is_checkout {
+    let current = if is_checkout {
         ".".into()
     } else {
         here.to_string_lossy()
     };
     (environment.entry("PWD".into())).or_insert_with(|| current.into_owned());
     let mut variables = Variables::new(environment);
-    variables.dot_env = options.is_checkout.then(|| options.environment.clone());
+    variables.env_secret = secret;
     let env_files: Vec<PathBuf> = options
         .env_files
         .iter()
@@ -93,6 +102,9 @@ pub fn load(options: Options<'_>) -> Result<Project, String> {
     let files = find_files(&options, &variables)?;
     let first = files.first().and_then(|file| file.parent());
     let directory = first.unwrap_or(here).to_owned();
+    if let Some(secret) = &mut variables.env_secret {
+        secret.directories.push(directory.clone());
+    }
     if env_files.is_empty() && directory != *here {
         variables.read(&[], &directory)?;
     }
@@ -118,15 +130,10 @@ pub fn load(options: Options<'_>) -> Result<Project, String> {
         model,
         disabled,
         warnings: variables.warnings(),
+        is_checkout,
+        env_secret: variables.env_secret,
         variables: variables.values,
     })
-}
-
-/// Reads variables in the form of `.env`.
-pub fn variables_of(content: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let text = crate::text_file::decode(content.to_vec()).map_err(|why| why.to_string())?;
-    let mut all = BTreeMap::new();
-    dotenv::parse(&text.replace("\r\n", "\n"), &Variables::default(), &mut all).map(|()| all)
 }
 
 fn find_files(options: &Options<'_>, variables: &Variables) -> Result<Vec<PathBuf>, String> {

@@ -10,12 +10,23 @@ use super::{Options, Project, dotenv, forms, load, variables::Variables};
 
 /// Loads the project `app` from these files.
 pub fn project(files: &[(&str, &[u8])]) -> (tempfile::TempDir, Result<Project, String>) {
+    checkout(files, None)
+}
+
+/// With a secret, it is the checkout of a source.
+pub fn checkout(
+    files: &[(&str, &[u8])],
+    env_secret: Option<&[u8]>,
+) -> (tempfile::TempDir, Result<Project, String>) {
     let directory = tempfile::tempdir().unwrap();
     for (name, content) in files {
-        std::fs::write(directory.path().join(name), content).unwrap();
+        let path = directory.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::write(path, content).unwrap();
     }
     let loaded = load(Options {
         directory: directory.path().into(),
+        env_secret,
         name: "app",
         ..Options::default()
     });

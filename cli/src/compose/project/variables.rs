@@ -10,7 +10,7 @@ use std::{
 
 use serde_json::Value;
 
-use super::dotenv;
+use super::{EnvSecret, dotenv};
 
 /// Depth of expressions within expressions.
 const DEEPEST: usize = 32;
@@ -21,8 +21,7 @@ const INVALID: &str = "invalid interpolation format; write $$ for a dollar sign"
 #[derive(Clone, Default)]
 pub(super) struct Variables {
     pub values: BTreeMap<String, String>,
-    /// Content of an `env_file` that has the name `.env`, and is missing.
-    pub dot_env: Option<BTreeMap<String, String>>,
+    pub env_secret: Option<EnvSecret>,
     /// Variables that were used without a value or a default.
     unset: Rc<RefCell<BTreeSet<String>>>,
 }
@@ -48,7 +47,7 @@ impl Variables {
         let default = Some(directory.join(".env")).filter(|it| files.is_empty() && it.is_file());
         let mut added = BTreeMap::new();
         for file in files.iter().chain(&default) {
-            dotenv::read(file, self, &mut added)?;
+            dotenv::add(file, dotenv::Format::Compose, self, &mut added)?;
         }
         added.append(&mut self.values);
         self.values = added;

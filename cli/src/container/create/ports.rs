@@ -45,8 +45,12 @@ fn short(text: &str) -> Result<String, String> {
         "" => "tcp",
         protocol => protocol,
     };
+    let address = match field("host_ip") {
+        "" => String::new(),
+        address => format!("{address}:"),
+    };
     Ok(format!(
-        "{}:{}/{protocol}",
+        "{address}{}:{}/{protocol}",
         field("published"),
         field("target")
     ))

@@ -19,7 +19,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "cache_from",
     "cache_to",
     "entitlements",
-    "isolation",
     "privileged",
     "provenance",
     "sbom",
@@ -116,6 +115,7 @@ impl Translation<'_> {
             dockerfile: "FROM scratch\nCOPY . /\n".into(),
             is_inline: true,
         };
+        self.check_context(&source)?;
         self.add_build(Build {
             platforms: platforms.to_vec(),
             ..Build::new(&name, image.clone(), source)
@@ -154,6 +154,8 @@ impl Translation<'_> {
                 ));
             }
         };
+        let checked = self.check_context(&source);
+        checked.map_err(|why| given.refused("context", &why))?;
         let mut build = Build::new(key, image, source);
         let mut list = |key: &str| {
             texts(&take(&mut given.from, key))
@@ -172,6 +174,7 @@ impl Translation<'_> {
         }
         for (key, name) in [
             ("args", "buildargs"),
+            ("isolation", "isolation"),
             ("labels", "labels"),
             ("network", "networkmode"),
             ("no_cache", "nocache"),

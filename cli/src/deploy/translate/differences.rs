@@ -1,18 +1,29 @@
 //! Keys that do less in a swarm than under Compose, or something else. Each gets a warning.
+//!
+//! Invariant: a key that confines a service is not among them. It is applied or refused.
 
 use serde_json::Value;
 
 use super::{Moved, Translation};
-use crate::compose::project::{entries, items, texts};
+use crate::compose::{
+    confinement::CANNOT_APPLY,
+    project::{entries, items, texts},
+};
+
+/// Keys that confine a service in a way that a swarm lacks.
+const RESTRICTIONS: &[&str] = &[
+    "blkio_config",
+    "cgroup_parent",
+    "cpu_count",
+    "cpu_percent",
+    "storage_opt",
+    "userns_mode",
+];
 
 /// Keys of a service that are left out.
 pub(super) const WITHOUT_EFFECT: &[&str] = &[
     "annotations",
     "attach",
-    "blkio_config",
-    "cgroup_parent",
-    "cpu_count",
-    "cpu_percent",
     "cpu_rt_period",
     "cpu_rt_runtime",
     "credential_spec",
@@ -21,7 +32,6 @@ pub(super) const WITHOUT_EFFECT: &[&str] = &[
     "mac_address",
     "mem_swappiness",
     "oom_kill_disable",
-    "storage_opt",
 ];
 
 /// A key of services, whether a service as the project has it is affected, and the difference.
@@ -87,6 +97,15 @@ const RESERVES: &str = "the memory is reserved on the task's node, and is no sof
 
 fn ends(service: &Value) -> bool {
     ["no", "false"].iter().any(|it| service["restart"] == *it)
+}
+
+pub(super) fn refuse_restrictions(service: &mut Moved) -> Result<(), String> {
+    // Tasks are in the user namespace of their node.
+    if service.from["userns_mode"] == "host" {
+        service.take("userns_mode");
+    }
+    let found = RESTRICTIONS.iter().find(|key| service.take(key).is_some());
+    found.map_or(Ok(()), |key| Err(service.refused(key, CANNOT_APPLY)))
 }
 
 impl Translation<'_> {

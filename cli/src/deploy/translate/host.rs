@@ -4,7 +4,10 @@ use std::path::Path;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::Value;
-use wsw_api::labels::{self, ComposeKey};
+use wsw_api::{
+    labels::{self, ComposeKey},
+    shim::{RUNTIME_NAME, canonical_runtime},
+};
 use wsw_engine_types::task::SeccompOptions;
 
 use super::Moved;
@@ -28,22 +31,20 @@ pub(super) fn options(
         let text = value
             .as_str()
             .map_or_else(|| value.to_string(), str::to_owned);
-        service.to["labels"][label.name] = text.into();
+        service.label(key, label.name, &text)?;
     }
     let rules = take(&mut service.from, "device_cgroup_rules");
     let (devices, gpus) = devices(service)?;
     let (options, seccomp) = security(service, directory)?;
-    for (label, list) in [
-        (
-            labels::DEVICE_RULES,
-            texts(&rules).map(str::to_owned).collect(),
-        ),
-        (labels::DEVICES, devices),
-        (labels::GPUS, Vec::from_iter(gpus)),
-        (labels::SECURITY_OPT, options),
+    let rules = texts(&rules).map(str::to_owned).collect();
+    for (key, label, list) in [
+        ("device_cgroup_rules", labels::DEVICE_RULES, rules),
+        ("devices", labels::DEVICES, devices),
+        ("gpus", labels::GPUS, Vec::from_iter(gpus)),
+        ("security_opt", labels::SECURITY_OPT, options),
     ] {
         if !list.is_empty() {
-            service.to["labels"][label] = list.join(",").into();
+            service.label(key, label, &list.join(","))?;
         }
     }
     Ok(seccomp)
@@ -91,10 +92,16 @@ fn devices(service: &mut Moved) -> Result<(Vec<String>, Option<String>), String>
     // An image says by itself whether it is a container's or a WebAssembly program.
     match service.take_text("runtime").as_deref() {
         Some("nvidia") => gpus = gpus.or(Some("all".into())),
-        Some(name) if name != "runc" && !name.starts_with("io.containerd.") => {
-            return Err(service.refused("runtime", "a service cannot choose its runtime"));
+        None | Some("runc" | "io.containerd.runc.v2") => {}
+        Some(name) if canonical_runtime(name) == RUNTIME_NAME => {}
+        // Such as a sandbox. A node without this shim does not run the task.
+        Some(name) if name.starts_with("io.containerd.") => {
+            service.label("runtime", labels::RUNTIME, name)?;
         }
-        _ => {}
+        Some(_) => {
+            let why = "name the runtime's shim, such as io.containerd.runsc.v1";
+            return Err(service.refused("runtime", why));
+        }
     }
     Ok((devices, gpus))
 }

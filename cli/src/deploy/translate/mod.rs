@@ -8,11 +8,14 @@
 
 mod builds;
 mod differences;
+mod env_secret;
 mod host;
 mod mounts;
 mod names;
 mod networks;
 mod paths;
+mod payloads;
+mod routes;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -29,6 +32,7 @@ pub(super) use mounts::MOUNTED;
 pub(super) use paths::{Earlier, ProjectPath};
 
 use crate::compose::{
+    confinement,
     convert::{self, Namespace},
     fields::is_zero,
     project::{Project, entries, label_payloads, payload_in, take},
@@ -114,6 +118,11 @@ impl Moved {
                 *self.at(path) = value;
             }
         }
+    }
+
+    /// Sets the label of the containers that stands for a key.
+    fn label(&mut self, key: &str, name: &str, value: &str) -> Result<(), String> {
+        confinement::set_label(&mut self.to, name, value).map_err(|why| self.refused(key, &why))
     }
 
     fn refused(&self, key: &str, why: &str) -> String {
@@ -235,7 +244,10 @@ impl Translation<'_> {
                         moved.keep(&["driver", "driver_opts"]);
                         self.name_payloads(moved.to.get_mut("labels"));
                     }
-                    _ => self.payload(&mut moved)?,
+                    _ => {
+                        self.payload(&mut moved)?;
+                        self.payload_from_env_secret(section, &mut moved)?;
+                    }
                 }
                 self.config[section][key] = moved.finish()?;
             }

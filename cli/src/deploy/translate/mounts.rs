@@ -8,16 +8,14 @@ use std::{
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use wsw_api::{
-    labels::{IMAGE_MOUNT, TMPFS},
-    payload::PayloadKind,
-    standalone::read_tmpfs,
-};
+use wsw_api::{labels::IMAGE_MOUNT, payload::PayloadKind};
 
 use super::{Build, Moved, Source, Translation, paths::slashed};
 use crate::{
-    args::values,
-    compose::project::{IS_RELATIVE, items, take, texts},
+    compose::{
+        confinement,
+        project::{IS_RELATIVE, items, take, texts},
+    },
     deploy::shown,
     errors::os_text,
     platform,
@@ -33,13 +31,8 @@ impl Translation<'_> {
             .cloned()
             .collect();
         for text in texts(&take(&mut service.from, "tmpfs")) {
-            let (target, options) = text.split_once(':').unwrap_or((text, ""));
-            let (mount, _) =
-                read_tmpfs(target, options).map_err(|why| service.refused("tmpfs", &why))?;
-            given.push(tmpfs(target, options).unwrap_or_else(|| {
-                service.to["labels"][format!("{TMPFS}{target}")] = options.into();
-                json!({"type": "tmpfs", "target": target, "read_only": mount.read_only})
-            }));
+            let mount = confinement::tmpfs(&mut service.to, text);
+            given.push(mount.map_err(|why| service.refused("tmpfs", &why))?);
         }
         if service.take("use_api_socket").is_some() {
             given.push(json!({"type": "bind", "source": API_SOCKET, "target": API_SOCKET}));
@@ -56,6 +49,10 @@ impl Translation<'_> {
                 continue;
             }
             if !mount[IS_RELATIVE].is_null() {
+                let is_secret = self.mount_env_secret(service, source, target);
+                if is_secret.map_err(|why| format!("{field}: {why}"))? {
+                    continue;
+                }
                 match self.project_mounts(service, &field, mount)? {
                     Some(made) => {
                         // The service's own mount at a target takes precedence.
@@ -211,21 +208,4 @@ pub(super) fn key(path: &str) -> String {
 pub(super) fn digest(text: &str) -> String {
     let bytes = Sha256::digest(text).into_iter().take(3);
     bytes.map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Converts options such as `size=1m,mode=755` to the long form of a mount; none if that lacks one of them.
-fn tmpfs(target: &str, options: &str) -> Option<Value> {
-    let mut mount = json!({"type": "tmpfs", "target": target});
-    for option in options.split(',') {
-        match option.split_once('=').unwrap_or((option, "")) {
-            ("size", size) => {
-                mount["tmpfs"]["size"] = values::parse_bytes(size).ok()?.to_string().into()
-            }
-            ("mode", mode) => mount["tmpfs"]["mode"] = u32::from_str_radix(mode, 8).ok()?.into(),
-            ("ro", "") => mount["read_only"] = true.into(),
-            ("" | "rw" | "noexec" | "nosuid" | "nodev", "") => {}
-            _ => return None,
-        }
-    }
-    Some(mount)
 }

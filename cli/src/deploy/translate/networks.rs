@@ -1,16 +1,11 @@
 //! Networks, names and published ports of a project's services.
-//!
-//! Invariant: a port is never published on more addresses than the project names.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    net::IpAddr,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use wsw_api::{
     host_labels::SERVICE,
-    labels::{NETWORK_MODE, NETWORK_PREFIX, PUBLISH, VIP},
+    labels::{NETWORK_MODE, NETWORK_PREFIX, VIP},
     overlay::{DEFAULT_MTU, FRAME_OVERHEAD},
 };
 use wsw_engine_types::network::NetworkCreate;
@@ -53,8 +48,7 @@ impl Translation<'_> {
             network.to["name"] = names::of_network(name).into();
         }
         if take(&mut network.from, "enable_ipv4") == false {
-            self.warnings
-                .push(network.refused("enable_ipv4", "a network of a swarm always has IPv4"));
+            return Err(network.refused("enable_ipv4", "a network of a swarm always has IPv4"));
         }
         match network.take_text("driver").as_deref() {
             None | Some("bridge") => self.bridge_options(network)?,
@@ -101,6 +95,10 @@ impl Translation<'_> {
                     return Err(network.refused(&field, why));
                 }
                 ("bridge.enable_icc", _) => {}
+                (option, _) if cuts_off(option, value) => {
+                    let why = "a swarm cannot apply this option; to cut the network off, use internal: true";
+                    return Err(network.refused(&field, why));
+                }
                 _ if name == HOST_BINDING => {}
                 _ => self
                     .warnings
@@ -108,6 +106,17 @@ impl Translation<'_> {
             }
         }
         Ok(())
+    }
+}
+
+/// True for an option of a bridge that keeps its containers from reaching the node or other machines.
+fn cuts_off(option: &str, value: &str) -> bool {
+    let flag = values::parse_bool(value).ok();
+    match option {
+        "bridge.enable_ip_masquerade" => flag != Some(true),
+        "bridge.inhibit_ipv4" => flag != Some(false),
+        "bridge.gateway_mode_ipv4" | "bridge.gateway_mode_ipv6" => !value.starts_with("nat"),
+        _ => false,
     }
 }
 
@@ -208,8 +217,6 @@ impl Translation<'_> {
 
     fn ports(&mut self, service: &mut Moved, binding: Option<&str>) -> Result<(), String> {
         let mut ports = Vec::new();
-        // Addresses by the number in the label and by protocol; an empty text for all.
-        let mut addresses = BTreeMap::<u64, BTreeMap<String, BTreeSet<String>>>::new();
         for port in items(&take(&mut service.from, "ports")) {
             let mut moved = Moved::new(format!("{}.ports", service.field), port);
             moved.keep(&["mode", "name", "protocol", "target"]);
@@ -223,42 +230,11 @@ impl Translation<'_> {
             let first =
                 u64::from(first.ok_or_else(|| moved.refused("published", "must be a port"))?);
             moved.to["published"] = first.into();
-            let address = match moved
-                .take_text("host_ip")
-                .or(binding.map(str::to_owned))
-                .map(|it| it.trim_matches(['[', ']']).parse::<IpAddr>())
-            {
-                None => String::new(),
-                Some(Ok(any)) if any.is_unspecified() && port["mode"] == "host" => String::new(),
-                Some(Ok(any)) if any.is_unspecified() => format!("{any}/0"),
-                Some(Ok(address)) => address.to_string(),
-                Some(Err(_)) => return Err(moved.refused("host_ip", "must be an IP address")),
-            };
-            let number = Some(first).filter(|it| *it > 0).or(port["target"].as_u64());
-            let protocols = addresses.entry(number.unwrap_or(0)).or_default();
-            protocols
-                .entry(format!("{}{}", port["protocol"], port["target"]))
-                .or_default()
-                .insert(address);
+            let address = moved.take_text("host_ip").or(binding.map(str::to_owned));
+            moved.to["host_ip"] = address.into();
             let port = moved.finish()?;
             if !ports.contains(&port) {
                 ports.push(port);
-            }
-        }
-        for (number, protocols) in addresses {
-            let sets: BTreeSet<_> = protocols.into_values().collect();
-            match Vec::from_iter(sets).as_slice() {
-                [all] if all.contains("") => {}
-                [some] => {
-                    service.to["deploy"]["labels"][format!("{PUBLISH}{number}")] =
-                        Vec::from_iter(some.clone()).join(",").into()
-                }
-                _ => {
-                    return Err(service.refused(
-                        "ports",
-                        &format!("all uses of port {number} need the same addresses"),
-                    ));
-                }
             }
         }
         service.to["ports"] = ports.into();

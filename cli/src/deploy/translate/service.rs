@@ -3,18 +3,23 @@
 use serde_json::{Value, json};
 use wsw_api::{
     hooks::Hook,
-    labels::{self, AFTER, PLACEMENT, POST_START, PRE_STOP, SECRET_ENV},
+    labels::{self, AFTER, PLACEMENT, POST_START, PRE_STOP},
 };
 use wsw_engine_types::{Platform, release::ReleasedService};
 
-use super::{Moved, Translation, differences::WITHOUT_EFFECT, host, together::JOINS};
+use super::{
+    Moved, Translation,
+    differences::{WITHOUT_EFFECT, refuse_restrictions},
+    host, routes,
+    together::JOINS,
+};
 use crate::{
     compose::{
         convert::{self, Namespace},
         depends_on::CONDITIONS,
         project::{entries, items, take, texts},
     },
-    payload, platform,
+    payload,
 };
 
 /// Keys that mean the same in a stack file.
@@ -71,16 +76,12 @@ impl Translation<'_> {
         let donors = self.volumes_from(key, &mut moved)?;
         moved.keep(SAME);
         moved.take("profiles");
-        // Tasks are in the user namespace of their node.
-        if moved.from["userns_mode"] == "host" {
-            moved.take("userns_mode");
-        }
+        refuse_restrictions(&mut moved)?;
         self.without_effect(&mut moved, WITHOUT_EFFECT);
-        self.without_effect(&mut moved, &["userns_mode"]);
-        process(&mut moved);
+        process(&mut moved)?;
         hooks(&mut moved)?;
         resources(&mut moved);
-        self.payloads(key, &mut moved)?;
+        self.payloads(&mut moved)?;
         let platform = moved.take_text("platform");
         moved.take("build");
         let image = self.image(key)?;
@@ -188,7 +189,7 @@ impl Translation<'_> {
     }
 }
 
-fn process(service: &mut Moved) {
+fn process(service: &mut Moved) -> Result<(), String> {
     for (name, value) in entries(&take(&mut service.from, "environment")) {
         // A name without a value removes the variable of the image.
         service.to["environment"][name] = value.as_str().map(literal).into();
@@ -196,10 +197,12 @@ fn process(service: &mut Moved) {
     for (name, value) in entries(&take(&mut service.from, "labels")) {
         // Compose has one kind of labels, and a swarm's services are found by their own.
         let is_of_service = labels::is_of_service(name);
-        if (is_of_service || name.starts_with("traefik."))
-            && service.at("deploy/labels")[name].is_null()
-        {
-            service.at("deploy/labels")[name] = value.clone();
+        if is_of_service || routes::is_routing(name) {
+            let own = &mut service.at("deploy/labels")[name];
+            if !own.is_null() && own != value {
+                return Err(service.refused("labels", &routes::twice(name)));
+            }
+            *own = value.clone();
         }
         if !is_of_service {
             service.to["labels"][name] = value.clone();
@@ -219,6 +222,7 @@ fn process(service: &mut Moved) {
     if service.to["entrypoint"] == json!([]) {
         service.to["entrypoint"] = json!([""]);
     }
+    Ok(())
 }
 
 fn hooks(service: &mut Moved) -> Result<(), String> {
@@ -241,7 +245,7 @@ fn hooks(service: &mut Moved) -> Result<(), String> {
             return Err(service.refused(key, "each item needs a command"));
         }
         if !all.is_empty() {
-            service.to["labels"][label] = json!(all).to_string().into();
+            service.label(key, label, &json!(all).to_string())?;
         }
     }
     Ok(())
@@ -298,42 +302,6 @@ fn resources(service: &mut Moved) {
             service.default(path, value);
         }
     }
-}
-
-impl Translation<'_> {
-    fn payloads(&mut self, key: &str, service: &mut Moved) -> Result<(), String> {
-        for section in ["secrets", "configs"] {
-            let mut all = Vec::new();
-            for reference in items(&take(&mut service.from, section)) {
-                let mut moved = Moved::new(format!("{}.{section}", service.field), reference);
-                moved.keep(&["source", "target", "uid", "gid"]);
-                let mode = moved.take_text("mode");
-                let source = reference["source"].as_str().unwrap_or_default();
-                if mode.is_none() && is_restricted(&self.config[section][source]["file"]) {
-                    let note = "in tasks it belongs to root and all users can read it, unless the service gives uid, gid and mode";
-                    self.note(key, format!("{section}.{source}.file: {note}"));
-                }
-                moved.to["mode"] = mode.and_then(|it| u32::from_str_radix(&it, 8).ok()).into();
-                if let Some(variable) = moved.take_text("x-env").filter(|_| section == "secrets") {
-                    service.to["labels"][format!("{SECRET_ENV}{variable}")] =
-                        moved.to["target"].clone();
-                }
-                all.push(moved.finish()?);
-            }
-            service.to[section] = all.into();
-        }
-        Ok(())
-    }
-}
-
-/// True for a file that was given to another user, or that not all can read.
-fn is_restricted(path: &Value) -> bool {
-    let status = path.as_str().and_then(|it| std::fs::metadata(it).ok());
-    status.is_some_and(|status| {
-        let owner = platform::owner(&status);
-        owner
-            .is_some_and(|it| it.0 != platform::user() || platform::permissions(&status) & 0o4 == 0)
-    })
 }
 
 /// Returns true if the registry is asked at each deployment.

@@ -4,7 +4,10 @@ use serde_json::{Value, json};
 use wsw_test_support::corrupt::{Mutator, cases};
 
 use super::{Stack, stack};
-use crate::{compose::project::tests::project, request::part};
+use crate::{
+    compose::project::tests::{checkout, project},
+    request::part,
+};
 
 fn translate(text: &str, node: Option<&str>) -> Result<Stack, String> {
     let (_directory, loaded) = project(&[("compose.yaml", text.as_bytes()), ("file", b"content")]);
@@ -79,6 +82,11 @@ fn keys_become_fields_and_labels() {
             "runtime: nvidia",
             container("Labels/wsw.gpus"),
             json!("all"),
+        ),
+        (
+            "runtime: io.containerd.runsc.v1",
+            container("Labels/wsw.runtime"),
+            json!("io.containerd.runsc.v1"),
         ),
         ("cpuset: '0'", container("Labels/wsw.cpuset"), json!("0")),
         ("network_mode: none", task("Networks"), json!([])),
@@ -165,7 +173,17 @@ fn other_keys_are_refused_by_name() {
         ("pid: 'container:a'", "pid"),
         ("runtime: kata", "runtime"),
         ("tmpfs: '/a:colour'", "tmpfs"),
-        ("ports: ['127.0.0.1:53:53/udp', '53:53']", "ports"),
+        ("blkio_config: {weight: 10}", "blkio_config"),
+        ("storage_opt: {size: 1G}", "storage_opt"),
+        ("userns_mode: keep-id", "userns_mode"),
+        (
+            "labels: [wsw.http.allow=::1], deploy: {labels: [wsw.http.allow=::/0]}",
+            "labels",
+        ),
+        (
+            "labels: [wsw.security-opt=no-new-privileges], security_opt: ['label:disable']",
+            "security_opt",
+        ),
         (
             "build: {additional_contexts: {a: 'oci-layout://a'}}",
             "build.additional_contexts.a",
@@ -218,24 +236,225 @@ fn paths_within_each_other_share_a_volume() {
     );
 }
 
+/// Translates the service `vpn` with the sidecars `a` and `b`. Returns the labels of routes that `vpn` gets.
+fn routes([vpn, a, b]: [&str; 3]) -> Result<String, String> {
+    let text = format!(
+        "services:
+  vpn: {{image: a, container_name: tunnel, {vpn}}}
+  a: {{image: b, network_mode: 'container:tunnel', {a}}}
+  b: {{image: b, network_mode: 'service:a', {b}}}"
+    );
+    let request = translate(&text, None)?.request;
+    let [a, b, vpn] = [0, 1, 2].map(|at| {
+        let labels = request.services()[at].spec().labels().iter();
+        let labels = labels.filter(|it| super::routes::is_routing(it.0));
+        Vec::from_iter(labels.map(|(name, value)| format!("{name}={value}\n"))).concat()
+    });
+    assert_eq!(a + &b, "");
+    let joined = request.services()[0].spec().task().container().labels();
+    assert_eq!(joined["wsw.network-mode"], "service:app_vpn");
+    Ok(vpn)
+}
+
 #[test]
-fn routes_of_a_follower_go_to_its_partner() {
-    let text = "services:
-  vpn: {image: a, container_name: tunnel}
-  web: {image: b, network_mode: 'container:tunnel', labels: [wsw.http.port=81]}";
-    let services = part(&translate(text, None).unwrap().request)["Services"].take();
-    let [vpn, web] = [0, 1].map(|at| &services[at]["Spec"]);
-    assert_eq!(
+fn routes_of_sidecars_keep_their_ports_and_guards() {
+    let moved = routes([
+        "labels: [wsw.http.route=vpn.test]",
+        "labels: [wsw.http.port=7001, wsw.http.lan.route=a.test], deploy: {labels: [wsw.http.lan.allow=::1]}",
+        "labels: [wsw.http.route=b.test, wsw.http.tls=off]",
+    ]);
+    expect_test::expect![[r"
+        wsw.http.a.lan.allow=::1
+        wsw.http.a.lan.port=7001
+        wsw.http.a.lan.route=a.test
+        wsw.http.b.port=80
+        wsw.http.b.route=b.test
+        wsw.http.b.tls=off
+        wsw.http.route=vpn.test
+    "]]
+    .assert_eq(&moved.unwrap());
+}
+
+#[test]
+fn routers_of_sidecars_keep_their_load_balancers() {
+    let moved = routes([
+        "labels: [traefik.enable=false, traefik.http.routers.vpn.rule=V]",
+        "labels: [traefik.enable=true, traefik.http.routers.a.rule=A, traefik.http.services.one.loadBalancer.server.port=1]",
+        "labels: [traefik.enable=true, traefik.http.routers.b.rule=B], expose: [2]",
+    ]);
+    expect_test::expect![[r"
+        traefik.enable=true
+        traefik.http.routers.a.rule=A
+        traefik.http.routers.a.service=one
+        traefik.http.routers.b.rule=B
+        traefik.http.routers.b.service=app_b
+        traefik.http.services.app_b.loadbalancer.server.port=2
+        traefik.http.services.one.loadbalancer.server.port=1
+    "]]
+    .assert_eq(&moved.unwrap());
+}
+
+#[test]
+fn routes_that_would_get_the_settings_of_another_service_are_refused() {
+    let router = |name: &str, more: &str| {
+        format!("expose: [1], labels: [traefik.http.routers.{name}.rule=A, {more}]")
+    };
+    let guard =
+        |range: &str| format!("traefik.http.middlewares.lan.ipallowlist.sourcerange={range}");
+    for (keys, why) in [
         (
-            &vpn["Labels"]["wsw.http.port"],
-            &web["Labels"]["wsw.http.port"]
+            ["ports: ['81:81']", "labels: [wsw.http.route=a.test]", ""],
+            "wsw.http.port is missing",
         ),
-        (&json!("81"), &Value::Null)
-    );
-    assert_eq!(
-        web["TaskTemplate"]["ContainerSpec"]["Labels"]["wsw.network-mode"],
-        "service:app_vpn"
-    );
+        (
+            [
+                "labels: [wsw.http.route=a.test]",
+                "labels: [wsw.http.allow=::1]",
+                "",
+            ],
+            "wsw.http.route is missing",
+        ),
+        (
+            [
+                "labels: [wsw.http.a.route=v.test]",
+                "labels: [wsw.http.route=a.test]",
+                "",
+            ],
+            "defines wsw.http.a",
+        ),
+        (
+            ["", &router("web", ""), &router("web", "")],
+            "defines traefik.http.routers.web",
+        ),
+        (
+            [
+                "",
+                &router("a", &guard("::1")),
+                &router("b", &guard("::/0")),
+            ],
+            "middlewares.lan",
+        ),
+        (
+            ["", &router("a", "traefik.enable=true"), &router("b", "")],
+            "label traefik.enable",
+        ),
+        (
+            ["", &router("a", "wsw.http.tls=internal"), &router("b", "")],
+            "label wsw.http.tls",
+        ),
+        (
+            ["expose: [1]", "labels: [traefik.http.routers.a.rule=A]", ""],
+            "server.port is missing",
+        ),
+    ] {
+        let error = routes(keys).unwrap_err();
+        assert!(error.contains(why), "{keys:?}: {error}");
+    }
+}
+
+#[test]
+fn a_private_file_stays_private() {
+    use std::os::unix::fs::PermissionsExt;
+    for (mode, keys, expected) in [
+        (0o644, "secrets: [key]", (Some("0"), 0o444)),
+        (0o600, "secrets: [key]", (None, 0o600)),
+        (0o640, "secrets: [key], user: '70:70'", (Some("70"), 0o640)),
+        (
+            0o600,
+            "secrets: [{source: key, uid: '5'}]",
+            (Some("5"), 0o600),
+        ),
+        (
+            0o600,
+            "secrets: [{source: key, mode: 0444}]",
+            (Some("0"), 0o444),
+        ),
+    ] {
+        let text =
+            format!("services: {{web: {{image: web, {keys}}}}}\nsecrets: {{key: {{file: key}}}}");
+        let (directory, loaded) = project(&[("compose.yaml", text.as_bytes()), ("key", b"word")]);
+        std::fs::set_permissions(
+            directory.path().join("key"),
+            PermissionsExt::from_mode(mode),
+        )
+        .unwrap();
+        let request = stack(&loaded.unwrap(), &[], None, &Default::default())
+            .unwrap()
+            .request;
+        let file = request.services()[0].spec().task().container().secrets()[0].file();
+        let own = crate::platform::user().to_string();
+        assert_eq!(
+            (file.uid(), file.mode()),
+            (expected.0.unwrap_or(&own), expected.1),
+            "{keys}"
+        );
+    }
+}
+
+/// Translates a source's checkout with placeholders. Returns the variables of its service, and its secrets.
+fn with_env_secret(keys: &str, more: &str, ignored: &str) -> Result<String, String> {
+    use base64::{Engine, engine::general_purpose::STANDARD};
+    let text = format!("services: {{web: {{image: web, {keys}}}}}\n{more}");
+    let files: [(&str, &[u8]); 5] = [
+        ("compose.yaml", text.as_bytes()),
+        (".env", b"WORD=changeme\nURL=db:${WORD}\n"),
+        ("api/.env", b"WORD=changeme\n"),
+        ("Dockerfile", b"FROM scratch"),
+        (".dockerignore", ignored.as_bytes()),
+    ];
+    let (_directory, loaded) = checkout(&files, Some(b"WORD='real'\nMORE=1"));
+    let request = stack(&loaded?, &[], None, &Default::default())?.request;
+    let variables = request.services()[0]
+        .spec()
+        .task()
+        .container()
+        .env()
+        .join(" ");
+    let secrets = request
+        .secrets()
+        .iter()
+        .flat_map(|it| STANDARD.decode(it.data()).unwrap());
+    Ok(variables + &String::from_utf8(secrets.collect()).unwrap())
+}
+
+#[test]
+fn the_secret_of_a_source_counts_wherever_dot_env_is_read() {
+    let file = "WORD='real'\nMORE=1\nURL=db:${WORD}\n";
+    for (keys, more, expected) in [
+        ("env_file: .env", "", "MORE=1 URL=db:real WORD=real"),
+        (
+            "env_file: [{path: .env, format: raw}]",
+            "",
+            "MORE=1 URL=db:${WORD} WORD=real",
+        ),
+        ("env_file: api/.env", "", "WORD=real"),
+        (
+            "env_file: [{path: none/.env, required: false}]",
+            "",
+            "MORE=1 WORD=real",
+        ),
+        ("secrets: [a]", "secrets: {a: {file: .env}}", file),
+        ("volumes: ['./.env:/app/.env']", "", file),
+        ("build: .", "", ""),
+    ] {
+        assert_eq!(
+            with_env_secret(keys, more, ".env").unwrap(),
+            expected,
+            "{keys}"
+        );
+    }
+    for (keys, more) in [
+        ("configs: [a]", "configs: {a: {file: .env}}"),
+        ("volumes: ['.:/app:ro']", ""),
+        ("volumes: ['./api:/app']", ""),
+        ("build: .", ""),
+    ] {
+        let error = with_env_secret(keys, more, "").unwrap_err();
+        assert!(
+            error.contains("--env-secret") && !error.contains("real"),
+            "{keys}: {error}"
+        );
+    }
 }
 
 #[test]

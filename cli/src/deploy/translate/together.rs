@@ -3,9 +3,16 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use wsw_api::labels::Labels;
 
-use super::{Moved, Translation};
-use crate::compose::project::{entries, items, take, texts};
+use super::{
+    Moved, Translation,
+    routes::{self, Member},
+};
+use crate::compose::{
+    convert::DEFAULT_NETWORK,
+    project::{entries, items, take, texts},
+};
 
 /// Keys that can name a service to join.
 pub(super) const JOINS: [&str; 4] = ["network_mode", "pid", "ipc", "uts"];
@@ -64,30 +71,44 @@ impl Translation<'_> {
         {
             service.from["ipc"] = "shareable".into();
         }
-        // Requests for a service without a network of its own go to the one whose network it uses.
-        let is_routing = |name: &str| {
-            name.starts_with("traefik.") || name.starts_with(wsw_api::labels::HTTP_PREFIX)
-        };
-        let own = owner(services, key, "network_mode");
-        if own != key && services[own]["network_mode"].is_null() {
-            let labels = service
-                .from
-                .get_mut("labels")
-                .and_then(Value::as_object_mut);
-            labels
-                .into_iter()
-                .for_each(|all| all.retain(|name, _| !is_routing(name)));
+        self.move_routes(key, service)
+    }
+
+    /// Requests for a service without a network of its own go to the one whose network it uses.
+    fn move_routes(&self, key: &str, service: &mut Moved) -> Result<(), String> {
+        let services = &self.project.model["services"];
+        let partner = owner(services, key, "network_mode");
+        let mode = services[partner]["network_mode"].as_str();
+        if mode.is_some_and(|it| !["bridge", DEFAULT_NETWORK].contains(&it)) {
+            return Ok(());
         }
-        let is_guest = |it: &(&String, &Value)| owner(services, it.0, "network_mode") == key;
-        for (_, guest) in others()
-            .filter(is_guest)
-            .filter(|_| services[key]["network_mode"].is_null())
-        {
-            for (name, value) in entries(&guest["labels"]).filter(|it| is_routing(it.0)) {
-                if service.from["labels"][name].is_null() {
-                    service.from["labels"][name] = value.clone();
-                }
+
+        let labels = if partner == key {
+            let member = |key| Member::new(key, self.full_name(key), &services[key]);
+            let others = entries(services)
+                .map(|it| it.0.as_str())
+                .filter(|it| *it != key);
+            let sidecars = others.filter(|it| owner(services, it, "network_mode") == key);
+            let sidecars: Vec<_> = sidecars.map(member).collect::<Result<_, _>>()?;
+            routes::combine(&member(key)?, &sidecars)?
+        } else {
+            Some(Labels::new())
+        };
+        let Some(labels) = labels else {
+            return Ok(());
+        };
+
+        for path in ["/labels", "/deploy/labels"] {
+            if let Some(own) = service
+                .from
+                .pointer_mut(path)
+                .and_then(Value::as_object_mut)
+            {
+                own.retain(|name, _| !routes::is_routing(name));
             }
+        }
+        for (name, value) in labels {
+            service.from["labels"][name] = value.into();
         }
         Ok(())
     }

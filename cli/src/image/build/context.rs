@@ -11,6 +11,7 @@ use std::{
 };
 
 use tar::{Builder, EntryType, Header, HeaderMode};
+use wsw_api::image::{POLICY_SUFFIX, policy_refusal};
 use wsw_archive::ignore::IgnoreFile;
 
 use crate::{
@@ -48,6 +49,12 @@ impl Context {
             "" => root.join(DOCKERFILE),
             given => std::path::absolute(given).unwrap_or_else(|_| given.into()),
         };
+        // The daemon would not see one that is ignored, or outside of the context.
+        let mut policy = path.clone().into_os_string();
+        policy.push(POLICY_SUFFIX);
+        if fs::symlink_metadata(&policy).is_ok() {
+            return Err(policy_refusal(&policy.to_string_lossy()));
+        }
         let mut beside = path.clone().into_os_string();
         beside.push(IGNORE_FILE);
         let ignored = ignored(&[beside.into(), root.join(IGNORE_FILE)])?;
@@ -83,6 +90,22 @@ impl Context {
             dockerfile: OUTSIDE.into(),
             outside: Some(content.to_vec()),
         })
+    }
+
+    /// Opens the context of a Compose project. `dockerfile` is a path in it, or else the content.
+    pub fn of_project(directory: &str, dockerfile: &str, is_inline: bool) -> Result<Self, String> {
+        match is_inline {
+            true => Self::with_dockerfile(directory, dockerfile.as_bytes()),
+            false => Self::open(
+                directory,
+                &Path::new(directory).join(dockerfile).to_string_lossy(),
+            ),
+        }
+    }
+
+    /// True if a path in the directory is not sent.
+    pub fn ignores(&self, inside: &Path) -> bool {
+        self.ignored.excludes(&slashed(inside))
     }
 
     /// Writes the archive.

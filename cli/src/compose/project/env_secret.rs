@@ -1,0 +1,104 @@
+//! The secret that stands for `.env` in the checkout of a source.
+//!
+//! Owns: which files it stands for, and what they contain then. The project's own `.env`, and a missing one,
+//! get all its variables. Any other file named `.env` gets its values for the variables that the file has.
+//! Never: writes it into the checkout, from where a build would copy it into an image.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
+
+use super::{dotenv, variables::Variables};
+
+const DOT_ENV: &str = ".env";
+
+type Values = BTreeMap<String, String>;
+
+#[derive(Clone)]
+pub struct EnvSecret {
+    pub(super) values: Values,
+    /// The statement of each variable as it is written, in their order.
+    statements: Vec<(String, String)>,
+    /// Directories whose `.env` is the project's own.
+    pub(super) directories: Vec<PathBuf>,
+}
+
+impl EnvSecret {
+    /// Returns none for a secret without variables.
+    pub(super) fn parse(content: &[u8], directory: &Path) -> Result<Option<Self>, String> {
+        let text = crate::text_file::decode(content.to_vec()).map_err(|why| why.to_string())?;
+        let (text, mut values) = (text.replace("\r\n", "\n"), Values::new());
+        let statements = dotenv::parse(&text, &Variables::default(), &mut values)?;
+        Ok((!values.is_empty()).then(|| Self {
+            values,
+            statements,
+            directories: vec![directory.to_owned()],
+        }))
+    }
+
+    fn own_files(&self) -> impl Iterator<Item = PathBuf> {
+        self.directories.iter().map(|it| it.join(DOT_ENV))
+    }
+
+    /// True if a file gets all variables.
+    pub(super) fn is_own(&self, path: &Path) -> bool {
+        match path.canonicalize() {
+            Ok(real) => (self.own_files()).any(|own| own.canonicalize().is_ok_and(|it| it == real)),
+            Err(_) => path.ends_with(DOT_ENV),
+        }
+    }
+
+    fn concerns(&self, path: &Path) -> bool {
+        self.is_own(path) || (path.ends_with(DOT_ENV) && path.is_file())
+    }
+
+    /// Returns the variables that the secret gives to a file, which has `written` ones of its own.
+    pub(super) fn values_for(&self, path: &Path, written: &[String]) -> Values {
+        let (is_own, concerns) = (self.is_own(path), self.concerns(path));
+        let mut values = self.values.clone();
+        values.retain(|name, _| is_own || (concerns && written.contains(name)));
+        values
+    }
+
+    /// Returns the text that tasks get in place of a file; none if the secret does not change it.
+    pub fn content(&self, path: &Path) -> Result<Option<String>, String> {
+        if !self.concerns(path) {
+            return Ok(None);
+        }
+        let written = match path.exists() {
+            true => dotenv::read(path, &self.variables(), &mut Values::new())?,
+            false => Vec::new(),
+        };
+        let given = self.values_for(path, &Vec::from_iter(written.iter().map(|it| it.0.clone())));
+
+        // Those of the secret come first, since the others may use them.
+        let first = self
+            .statements
+            .iter()
+            .filter(|it| given.contains_key(&it.0));
+        let rest = written.iter().filter(|it| !given.contains_key(&it.0));
+        let lines = first
+            .chain(rest)
+            .flat_map(|(_, statement)| [statement.as_str(), "\n"]);
+        Ok((!given.is_empty()).then(|| lines.collect()))
+    }
+
+    /// Finds a `.env` of the project below a directory in which a variable has another value than in the secret.
+    /// Returns the file and the variable.
+    pub fn placeholder_in(&self, directory: &Path) -> Option<(PathBuf, String)> {
+        let files = self.own_files().filter(|it| it.starts_with(directory));
+        files.chain([directory.join(DOT_ENV)]).find_map(|file| {
+            let mut written = Values::new();
+            dotenv::read(&file, &self.variables(), &mut written).ok()?;
+            let differs = |(name, value): &(String, String)| {
+                self.values.get(name).is_some_and(|it| it != value)
+            };
+            Some((file, written.into_iter().find(differs)?.0))
+        })
+    }
+
+    fn variables(&self) -> Variables {
+        Variables::new(self.values.clone())
+    }
+}
