@@ -32,25 +32,24 @@ const MAX_NAMES: usize = 10_000_000;
 /// Directories within each other. No system call takes the path of more.
 const MAX_DEPTH: usize = 2_048;
 
-/// Refuses a symbolic link in place of a directory whose parent only the daemon writes to. It does not wait for a
-/// file system that is mounted there.
+/// Refuses a symbolic link in place of a directory whose parent only the daemon writes to. The caller deals with a
+/// missing one.
 pub fn check_directory(directory: &Path) -> io::Result<()> {
-    match std::fs::read_link(directory) {
-        Ok(_) => Err(io::Error::other(format!(
-            "{} is a symbolic link; replace it by a directory",
-            directory.display()
-        ))),
-        // The caller deals with a missing one.
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::InvalidInput | io::ErrorKind::NotFound
-            ) =>
-        {
-            Ok(())
+    // Only the parent is read, because a file system that is mounted on the directory may not answer.
+    let entries = match std::fs::read_dir(directory.parent().unwrap_or(directory)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let entry = entry?;
+        if Some(&*entry.file_name()) == directory.file_name() && entry.file_type()?.is_symlink() {
+            let path = directory.display();
+            return Err(io::Error::other(format!(
+                "{path} is a symbolic link; replace it by a directory"
+            )));
         }
-        Err(error) => Err(error),
     }
+    Ok(())
 }
 
 /// Type of a file in a [`Listing`].
@@ -211,8 +210,10 @@ mod tests {
     fn a_link_is_no_directory() {
         let dir = tempfile::tempdir().unwrap();
         let link = dir.path().join("link");
-        check_directory(dir.path()).unwrap();
-        check_directory(&link).unwrap();
+        std::fs::create_dir(dir.path().join("real")).unwrap();
+        for name in ["real", "link", "missing/link"] {
+            check_directory(&dir.path().join(name)).unwrap();
+        }
         std::os::unix::fs::symlink(".", &link).unwrap();
         assert!(check_directory(&link).is_err());
     }

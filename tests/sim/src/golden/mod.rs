@@ -26,6 +26,7 @@ mod objects;
 mod releases;
 mod scale;
 mod stored;
+mod suspensions;
 mod tables;
 mod volumes;
 mod walk;
@@ -102,6 +103,7 @@ pub fn all() -> Vec<Form> {
         .chain(access::all())
         .chain(delivery::all())
         .chain(front_door::all())
+        .chain(suspensions::all())
         .collect()
 }
 
