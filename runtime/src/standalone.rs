@@ -92,10 +92,11 @@ pub(crate) fn check_wasm(settings: &Settings) -> Result<()> {
 mod tests {
     use super::*;
 
+    type Change = fn(&mut HostOptions);
+
     #[test]
     fn refuses_settings_that_need_a_linux_container() {
         assert_eq!(check_wasm(&Settings::default()), Ok(()));
-        type Change = fn(&mut HostOptions);
         let changes: [(&str, Change); 4] = [
             ("Privileged", |it| it.privileged = true),
             ("MemorySwap", |it| it.memory_swap = 64 << 20),

@@ -61,7 +61,8 @@ fn builds_use_git_repositories() {
 
     // No entrance builds past a policy.
     let web = directory.join("site/web").display().to_string();
-    for (context, file) in [(&address, "Guarded"), (&web, &format!("{web}/Guarded"))] {
+    let beside = format!("{web}/Guarded");
+    for (context, file) in [(&address, "Guarded"), (&web, beside.as_str())] {
         let words = ["build", "-f", file, context];
         for built in [
             node.wsw(&words),

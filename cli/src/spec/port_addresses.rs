@@ -100,7 +100,7 @@ mod unit {
         let given = flags
             .split(' ')
             .flat_map(|it| super::super::ports::parse(it).unwrap());
-        let mut labels = own
+        let mut labels: Map = own
             .iter()
             .map(|(name, value)| (format!("{PUBLISH}{name}"), (*value).to_owned()))
             .collect();

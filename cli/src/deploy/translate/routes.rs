@@ -195,7 +195,7 @@ impl<'a> Member<'a> {
             let own = declared.iter().filter(|it| it.0 == router.protocol);
             let name = match Vec::from_iter(own)[..] {
                 [] => self.name.as_str(),
-                [(_, only)] => only,
+                [&(_, only)] => only,
                 _ => return Err(self.refused(&format!("the label {label} is missing"))),
             };
             all.insert(label, name.to_owned());
