@@ -82,6 +82,17 @@ impl BridgeOptions {
         !self.trusted.is_empty() || [self.mode_ipv4, self.mode_ipv6].contains(&GatewayMode::Routed)
     }
 
+    /// Returns true if its containers reach less, or are reached by fewer, than by default.
+    fn restricts(&self) -> bool {
+        let lacks_nat = |mode| matches!(mode, GatewayMode::Routed | GatewayMode::Isolated);
+        self.no_icc
+            || self.no_masquerade
+            || self.inhibit_ipv4
+            || self.host_binding.is_some()
+            || lacks_nat(self.mode_ipv4)
+            || lacks_nat(self.mode_ipv6)
+    }
+
     fn set(&mut self, key: &str, value: &str) -> Result<()> {
         let invalid = |expected: &str| invalid(key, value, expected);
         let mode = || match value {
@@ -187,6 +198,10 @@ pub fn check(spec: &NetworkSpec) -> Result<Vec<String>> {
         match read.set(key, value) {
             Err(error) if is_local && error.class == Class::InvalidArgument => return Err(error),
             Err(error) => warnings.push(error.message),
+            Ok(()) if !is_local && read.restricts() => {
+                let why = "a network of the swarm cannot apply this restriction; use --internal, separate networks, or an address for each published port";
+                return Err(unsupported(key, why));
+            }
             Ok(()) if !is_local && read != BridgeOptions::default() => {
                 warnings.push(
                     unsupported(key, "it is an option of bridge networks of one node").message,

@@ -246,14 +246,16 @@ fn neighbours_reach_only_what_the_options_open() {
     node.line("swarm init").ok();
     for (name, flags) in [
         (
-            "enable_icc",
-            format!("-d overlay {OPTION}.enable_icc=false"),
+            "trusted_host_interfaces",
+            format!("-d overlay {OPTION}.trusted_host_interfaces=eth0"),
         ),
         ("IPAM.Driver", "--ipam-driver dhcp".into()),
     ] {
         let made = node.line(&format!("network create {flags} net-{}", name.len()));
         assert!(made.code == 0 && made.err.contains(name), "{made}");
     }
+    let apart = format!("network create -d overlay {OPTION}.enable_icc=false bad");
+    assert!(node.line(&apart).failed().contains("cannot apply"));
     let isolated = format!("network create {OPTION}.gateway_mode_ipv4=isolated bad");
     assert!(node.line(&isolated).failed().contains("--internal"));
 }

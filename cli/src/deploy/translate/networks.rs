@@ -52,7 +52,11 @@ impl Translation<'_> {
         }
         match network.take_text("driver").as_deref() {
             None | Some("bridge") => self.bridge_options(network)?,
-            Some(OVERLAY) => network.keep(&["driver_opts"]),
+            Some(OVERLAY) => {
+                // It becomes the address of the services' ports.
+                network.take(&format!("driver_opts/{HOST_BINDING}"));
+                network.keep(&["driver_opts"]);
+            }
             Some(_) => {
                 return Err(network.refused(
                     "driver",
