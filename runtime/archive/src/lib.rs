@@ -14,6 +14,7 @@
 //!             node   reads a file of it            child       creates and removes one
 //!             pack   a path → tar                  metadata    its owner, mode and time
 //!             unpack tar → a directory             remove      empties a directory
+//!             copy   a file of one tree → another tree
 //! ```
 //!
 //! `docker load`, image layers, builds and `docker cp` share the one reader and the one writer. The
@@ -57,8 +58,9 @@ pub use error::{CopyError, Error, Result, go_error_text};
 pub use header::{BLOCK, EntryHeader, write_padding};
 #[cfg(target_os = "linux")]
 pub use linux::{
-    Child, DIRECTORY, HANDLE, Metadata, Node, Owner, Packer, Root, UnpackOptions, WriteError,
-    attributes, kept_attributes, open_resolved, proc_path, remove_tree, unpack,
+    Child, DIRECTORY, FileCopier, HANDLE, MAX_LINKS, Metadata, Node, Owner, Packer, Root,
+    UnpackOptions, WriteError, attributes, kept_attributes, open_resolved, proc_path, remove_tree,
+    unpack,
 };
 pub use path::Renames;
 pub use reader::{Entry, EntryKind, MAX_LAYER_ENTRIES, TarReader};

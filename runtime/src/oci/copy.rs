@@ -1,5 +1,4 @@
-//! Copies a directory with owners, modes, extended attributes, times and hard links: an image's files
-//! into a new volume.
+//! Fills a new volume with the files that its image has at the same path.
 //!
 //! Invariants: no link is followed, nothing outside the two directories is accessed, the number of
 //! entries is limited. The files appear in the volume only when all are on the disk: after a failure or a
@@ -8,22 +7,19 @@
 
 use crate::kernel;
 use parking_lot::Mutex;
-use rustix::fs::{AtFlags, Dir, DirEntry, FileType, Mode, OFlags, Stat};
+use rustix::fs::{Dir, DirEntry, FileType, Mode, OFlags};
 use rustix::io::Errno;
-use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
-use wsw_archive::{Child, DIRECTORY, Metadata, Root};
+use std::path::Path;
+use wsw_archive::{Child, DIRECTORY, FileCopier, Metadata, Node, Root};
 
 /// Depth limit: each level holds two descriptors.
 const MAX_DEPTH: usize = 256;
-/// The kernel's limit for the names, and for the value, of extended attributes.
-const MAX_ATTRIBUTES: usize = 64 << 10;
 /// Maximum number of entries that are copied into a new volume.
 const MAX_COPIED: usize = 1_000_000;
 /// Files and directories that are synced one by one. For more, the whole file system is, which takes long
@@ -56,7 +52,7 @@ pub(crate) fn fill(root: &Path, target: &Path, volume: BorrowedFd<'_>) -> io::Re
         {
             Ok(())
         }
-        from if is_staged => publish(&from?, &to.into()),
+        from if is_staged => publish(&node_of(from?)?, &to.into()),
         from => tree(from?, to.into(), MAX_COPIED),
     }
 }
@@ -82,15 +78,16 @@ fn discard(top: &Root, volume: BorrowedFd<'_>) -> io::Result<()> {
 
 /// Copies the contents of `from` into `to`, and owner, mode and attributes of `from` to `to`.
 fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
+    let (has_files, from) = (!is_empty(from.as_fd())?, node_of(from)?);
     // The volume stays empty, so the next container would repeat this.
-    if is_empty(from.as_fd())? {
-        return copy_metadata(&to, &from, &rustix::fs::fstat(&from)?);
+    if !has_files {
+        return Ok(metadata(&from)?.apply(&to)?);
     }
     let staging = Child::new(&to, STAGING.as_bytes())?.create_directory(0o700)?;
+    let top = Root::untrusted(staging.try_clone()?).without_symlinks();
     let mut copy = Copier {
-        top: Root::untrusted(staging.try_clone()?).without_symlinks(),
+        files: FileCopier::new(&top),
         left: most,
-        linked: BTreeMap::new(),
         syncs: 0,
     };
     let copied = (copy.directory(&from, &staging, Path::new("."))).and_then(|()| {
@@ -102,144 +99,90 @@ fn tree(from: OwnedFd, to: OwnedFd, most: usize) -> io::Result<()> {
     });
     if copied.is_err() {
         // The error of the copy says more.
-        let _ = discard(&copy.top, to.as_fd());
+        let _ = discard(&top, to.as_fd());
     }
     copied.and_then(|()| publish(&from, &to))
 }
 
 /// Moves the entries of a complete copy up into the volume.
-fn publish(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
+fn publish(from: &Node, to: &OwnedFd) -> io::Result<()> {
     let staged = Child::new(to, STAGED.as_bytes())?;
     let directory = rustix::fs::openat(to, STAGED, DIRECTORY | OFlags::NOFOLLOW, Mode::empty())?;
-    let status = rustix::fs::fstat(from)?;
     for name in names(directory.as_fd())?.collect::<io::Result<Vec<_>>>()? {
         // Another container may have created it meanwhile.
         if Child::new(to, name.as_bytes())?.existing()?.is_none() {
             rustix::fs::renameat(&directory, &name, to, &name)?;
         }
     }
-    copy_metadata(to, from, &status)?;
+    metadata(from)?.apply(to)?;
     rustix::fs::fsync(to)?;
     let top = Root::untrusted(to.try_clone()?).without_symlinks();
     top.remove(&staged, FileType::Directory)?;
     // The removal has changed the time.
-    Ok(Metadata::of_status(&status).apply(to)?)
+    Ok(Metadata::of_status(&from.status).apply(to)?)
 }
 
 /// State of one copy.
-struct Copier {
-    top: Root,
+struct Copier<'a> {
+    files: FileCopier<'a>,
     /// Entries that may still be copied.
     left: usize,
-    /// Path of the first copy of each file with hard links, by device and inode.
-    linked: BTreeMap<(u64, u64), PathBuf>,
     /// Files and directories that are complete.
     syncs: usize,
 }
 
-impl Copier {
+impl Copier<'_> {
     /// `path` leads from the top directory to `to`.
-    fn directory(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path) -> io::Result<()> {
+    fn directory(&mut self, from: &Node, to: &OwnedFd, path: &Path) -> io::Result<()> {
         let depth = path.iter().count();
         if depth > MAX_DEPTH {
             return Err(io::Error::other("the directory is nested too deeply"));
         }
-        for name in names(from.as_fd())? {
+        for name in from.names()? {
             let left = self.left.checked_sub(1);
             self.left = left.ok_or_else(|| io::Error::other("too many files"))?;
-            self.entry(from, to, path, &name?)?;
+            let new = Child::new(to.as_fd(), name.as_bytes())?;
+            let path = path.join(OsStr::from_bytes(name.as_bytes()));
+            self.entry(&from.entry(&name)?, &new, &path)?;
         }
         // The top one stays the daemon's: the volume itself gets its properties.
         if depth > 1 {
-            copy_metadata(to, from, &rustix::fs::fstat(from)?)?;
+            metadata(from)?.apply(to)?;
         }
         self.sync(to)
     }
 
-    fn sync(&mut self, file: &OwnedFd) -> io::Result<()> {
+    fn entry(&mut self, source: &Node, new: &Child<'_>, path: &Path) -> io::Result<()> {
+        if source.is_directory() {
+            return self.directory(source, &new.create_directory(0o700)?, path);
+        }
+        let path = path.as_os_str().as_bytes();
+        let written = self.files.copy(source, new, path, &metadata(source)?)?;
+        written.map_or(Ok(()), |file| self.sync(file))
+    }
+
+    fn sync(&mut self, file: impl AsFd) -> io::Result<()> {
         self.syncs += 1;
         if self.syncs <= MAX_SYNCS {
             rustix::fs::fsync(file)?;
         }
         Ok(())
     }
-
-    fn entry(&mut self, from: &OwnedFd, to: &OwnedFd, path: &Path, name: &OsStr) -> io::Result<()> {
-        let status = rustix::fs::statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
-        let new = Child::new(to, name.as_bytes())?;
-        let open = |flags: OFlags| {
-            let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-            rustix::fs::openat(from, name, flags, Mode::empty())
-        };
-        match FileType::from_raw_mode(status.st_mode) {
-            FileType::Directory => {
-                let target = new.create_directory(0o700)?;
-                self.directory(&open(DIRECTORY)?, &target, &path.join(name))
-            }
-            FileType::RegularFile => {
-                let mut source = File::from(open(OFlags::RDONLY)?);
-                if status.st_nlink > 1 {
-                    let file = source.metadata().map(|meta| (meta.dev(), meta.ino()))?;
-                    if let Some(first) = self.linked.get(&file) {
-                        return Ok(self.top.hard_link(first.as_os_str().as_bytes(), &new)?);
-                    }
-                    self.linked.insert(file, path.join(name));
-                }
-                let mut target = new.create_file()?;
-                io::copy(&mut source, &mut target)?;
-                let target = target.into();
-                copy_metadata(&target, &source.into(), &status)?;
-                self.sync(&target)
-            }
-            FileType::Symlink => {
-                let target = rustix::fs::readlinkat(from, name, Vec::new())?;
-                let metadata = Metadata {
-                    modified: None,
-                    ..Metadata::of_status(&status)
-                };
-                Ok(new.create_symlink(target.as_bytes(), &metadata)?)
-            }
-            // Sockets, FIFOs and devices are created by programs, not copied.
-            _ => Ok(()),
-        }
-    }
 }
 
-fn copy_metadata(file: &OwnedFd, original: &OwnedFd, status: &Stat) -> io::Result<()> {
-    Metadata::of_status(status).apply(file)?;
-    copy_attributes(original, file)
+fn node_of(fd: OwnedFd) -> io::Result<Node> {
+    let status = rustix::fs::fstat(&fd)?;
+    Ok(Node { fd, status })
 }
 
-/// Copies extended attributes: capabilities of executables, access control lists, a user's own.
-/// One is in memory at a time, because XFS does not limit their total size.
-fn copy_attributes(from: &OwnedFd, to: &OwnedFd) -> io::Result<()> {
-    // Most files have none.
-    let length = match rustix::fs::flistxattr_query(from) {
-        Ok(0) | Err(Errno::OPNOTSUPP) => return Ok(()),
-        length => length?,
+/// Returns owner, mode, time and all extended attributes of a file, access control lists among them.
+fn metadata(source: &Node) -> io::Result<Metadata> {
+    let metadata = Metadata {
+        // Some belong to the node alone (`security.selinux`).
+        ignored_attribute_errors: &[Errno::PERM, Errno::ACCESS],
+        ..Metadata::of_status(&source.status)
     };
-    let mut names = vec![0_u8; length.min(MAX_ATTRIBUTES)];
-    let length = rustix::fs::flistxattr(from, names.as_mut_slice())?;
-    names.truncate(length);
-    let mut value = vec![0_u8; MAX_ATTRIBUTES];
-    for name in names
-        .split(|byte| *byte == 0)
-        .filter(|name| !name.is_empty())
-    {
-        let length = match rustix::fs::fgetxattr(from, name, value.as_mut_slice()) {
-            Err(Errno::NODATA) => continue,
-            length => length?,
-        };
-        let value = value.get(..length).unwrap_or_default();
-        let metadata = Metadata {
-            attributes: vec![(name.to_vec(), value.to_vec())],
-            // Some belong to the node alone (`security.selinux`).
-            ignored_attribute_errors: &[Errno::PERM, Errno::ACCESS],
-            ..Metadata::default()
-        };
-        metadata.apply(to)?;
-    }
-    Ok(())
+    Ok(metadata.with_attributes(wsw_archive::attributes(&source.fd, |_| true)?))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 
 mod attributes;
 mod child;
+mod copy;
 mod metadata;
 mod node;
 mod open;
@@ -20,6 +21,7 @@ mod unpack;
 
 pub use attributes::{attributes, kept_attributes};
 pub use child::Child;
+pub use copy::{FileCopier, MAX_LINKS};
 pub use metadata::{Metadata, WriteError};
 pub use node::{DIRECTORY, HANDLE, Node, proc_path};
 pub use open::open_resolved;

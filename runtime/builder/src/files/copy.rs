@@ -1,6 +1,6 @@
 //! Copies files from one tree into another.
 //!
-//! Owns: the rules of `COPY` for targets, owners, modes and times, and hard links.
+//! Owns: the rules of `COPY` for targets, owners, modes and times.
 //! Invariants: an existing file is replaced, never written through; the parent of each new file is a
 //! descriptor in the target's tree; sockets are left out.
 
@@ -11,14 +11,9 @@ use crate::Error;
 use crate::ignore::IgnoreFile;
 use rustix::fs::FileType;
 use rustix::io::Errno;
-use std::collections::HashMap;
 use std::ffi::{CStr, CString};
-use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use wsw_archive::{Child, Metadata, Node, Root, WriteError, path};
-
-/// Hard links that are remembered. Beyond it, a file is copied again under each name.
-pub(super) const MAX_LINKS: usize = 100_000;
+use wsw_archive::{Child, FileCopier, Metadata, Node, Root, WriteError, path};
 
 /// Owner of the copied files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +53,7 @@ pub(crate) struct Target<'a> {
 pub(crate) fn copy(source: &CopySource, target: &Target<'_>) -> Result<(), Error> {
     let mut copier = Copier {
         target,
-        links: HashMap::new(),
+        files: FileCopier::new(target.tree),
     };
     let mut destination = target.path.clone();
     if target.keeps_parents {
@@ -110,7 +105,7 @@ pub(crate) fn duplicate(
     };
     let mut copier = Copier {
         target: &target,
-        links: HashMap::new(),
+        files: FileCopier::new(tree),
     };
     let destination = Destination::new(tree.as_fd(), name, &target.path)?;
     copier.copy_node(source, destination, "", 0)
@@ -118,8 +113,7 @@ pub(crate) fn duplicate(
 
 struct Copier<'a> {
     target: &'a Target<'a>,
-    /// Path of the first copy of each file with several names, by its device and inode.
-    links: HashMap<(u64, u64), String>,
+    files: FileCopier<'a>,
 }
 
 /// Name of a new file.
@@ -211,29 +205,17 @@ impl Copier<'_> {
             {
                 return Ok(());
             }
-            return self.finish(source, directory.as_fd(), destination);
+            let metadata = self.metadata(source, destination)?;
+            return destination.check(metadata.apply(directory));
         }
         if kind == FileType::Socket {
             return Ok(());
         }
         clear(destination)?;
-        if source.status.st_nlink > 1 && self.link(source, destination)? {
-            return Ok(());
-        }
-        match kind {
-            FileType::RegularFile => self.copy_file(source, destination),
-            FileType::Symlink => {
-                let to = source
-                    .link_target()
-                    .map_err(destination.failed("readlink"))?;
-                let metadata = self.metadata(source);
-                destination.check(destination.child.create_symlink(to.as_bytes(), &metadata))
-            }
-            kind => {
-                let (device, metadata) = (source.status.st_rdev, self.metadata(source));
-                destination.check(destination.child.create_special(kind, device, &metadata))
-            }
-        }
+        let metadata = self.metadata(source, destination)?;
+        let Destination { child, path } = destination;
+        let copied = self.files.copy(source, &child, path.as_bytes(), &metadata);
+        destination.check(copied.map(drop))
     }
 
     /// Opens a directory of this name, which may exist already, also as a link to a directory.
@@ -254,43 +236,10 @@ impl Copier<'_> {
         }
     }
 
-    /// Creates a hard link if another name of the file was copied before.
-    fn link(&mut self, source: &Node, destination: Destination<'_>) -> Result<bool, Error> {
-        let key = (source.status.st_dev, source.status.st_ino);
-        let Some(first) = self.links.get(&key) else {
-            if self.links.len() < MAX_LINKS {
-                self.links.insert(key, destination.path.to_owned());
-            }
-            return Ok(false);
-        };
-        // A later source may have replaced the first copy.
-        if self.target.tree.find_link(first).is_err() {
-            return Ok(false);
-        }
-        let linked = self
-            .target
-            .tree
-            .hard_link(first.as_bytes(), &destination.child);
-        linked.map_err(destination.failed("link"))?;
-        Ok(true)
-    }
-
-    fn copy_file(&self, source: &Node, destination: Destination<'_>) -> Result<(), Error> {
-        let mut file = destination
-            .child
-            .create_file()
-            .map_err(destination.failed("open"))?;
-        let mut from = source
-            .read()
-            .map_err(destination.failed("open source of"))?;
-        io::copy(&mut from, &mut file).map_err(|error| at("write", destination.path, error))?;
-        self.finish(source, file.as_fd(), destination)
-    }
-
-    /// Returns owner, mode and time of a copy.
-    fn metadata(&self, source: &Node) -> Metadata {
+    /// Returns owner, extended attributes, mode and time of a copy.
+    fn metadata(&self, source: &Node, destination: Destination<'_>) -> Result<Metadata, Error> {
         let mode = source.status.st_mode & 0o7777;
-        Metadata {
+        let metadata = Metadata {
             owner: Some(match self.target.owner {
                 Ownership::Source => (source.status.st_uid, source.status.st_gid),
                 Ownership::Root => (0, 0),
@@ -303,20 +252,10 @@ impl Copier<'_> {
             ignored_owner_errors: ignored_owner_errors(),
             ignored_attribute_errors: &[Errno::PERM],
             ..Metadata::of_status(&source.status)
-        }
-    }
-
-    /// Sets owner, extended attributes, mode and time of an open file or directory.
-    fn finish(
-        &self,
-        source: &Node,
-        file: BorrowedFd<'_>,
-        destination: Destination<'_>,
-    ) -> Result<(), Error> {
+        };
         let attributes = wsw_archive::kept_attributes(&source.fd);
         let attributes = attributes.map_err(|error| at("lgetxattr", destination.path, error))?;
-        let metadata = self.metadata(source).with_attributes(attributes);
-        destination.check(metadata.apply(file))
+        Ok(metadata.with_attributes(attributes))
     }
 }
 

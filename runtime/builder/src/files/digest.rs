@@ -3,7 +3,6 @@
 //! Invariant: each field is preceded by its length, so that different files never give the same
 //! input.
 
-use super::copy::MAX_LINKS;
 use super::select::{CopySource, MAX_DEPTH, is_left_out};
 use crate::Error;
 use crate::ignore::IgnoreFile;
@@ -11,6 +10,7 @@ use rustix::fs::FileType;
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::io::Read;
+use wsw_archive::MAX_LINKS;
 use wsw_archive::Node;
 
 const BUFFER: usize = 128 << 10;
