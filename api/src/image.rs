@@ -203,6 +203,9 @@ pub struct Prune {
     pub labels: Vec<String>,
     /// Labels that an image must not have.
     pub not_labels: Vec<String>,
+    /// References by which containers and services name their images. An image in use keeps these
+    /// tags, and loses its others.
+    pub used_names: Vec<String>,
 }
 
 /// One line of docker's progress output of a pull or push.

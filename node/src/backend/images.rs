@@ -58,6 +58,17 @@ impl DaemonBackend {
         users(own.chain(running))
     }
 
+    /// References by which containers, tasks, services and releases name their images.
+    fn used_names(&self) -> Vec<String> {
+        let view = self.node.manager().map(|it| it.store()).unwrap_or_default();
+        let of_tasks = self.node.worker().into_iter();
+        let of_tasks = of_tasks.flat_map(|worker| worker.images_in_use());
+        let mut names = self.node.standalones.image_names();
+        names.extend(of_tasks.map(|(name, _)| name));
+        names.extend(named_images(&view));
+        names
+    }
+
     /// Sends the events of removed images.
     fn removed(&self, images: &[Image], done: Vec<ImageRemoval>) -> Vec<ImageRemoval> {
         for step in &done {
@@ -105,13 +116,7 @@ impl DaemonBackend {
         let running = || self.images_in_use().into_keys().collect::<BTreeSet<_>>();
         let named = match self.node.manager() {
             Ok(manager) => match manager.read().await {
-                Ok(view) => {
-                    let specs = view
-                        .all_services()
-                        .flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
-                    let own = specs.flat_map(|spec| host_labels::images(&spec.task.container));
-                    own.chain(released_images(&view)).collect()
-                }
+                Ok(view) => named_images(&view),
                 // Without the services, any image may still be needed.
                 Err(_) => return,
             },
@@ -123,6 +128,14 @@ impl DaemonBackend {
             Err(error) => tracing::warn!(%error, "cannot remove unused images"),
         }
     }
+}
+
+/// Returns the images that services name, also for a rollback.
+fn named_images(view: &Store) -> Vec<String> {
+    let services = view.all_services();
+    let specs = services.flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
+    let own = specs.flat_map(|spec| host_labels::images(&spec.task.container));
+    own.chain(released_images(view)).collect()
 }
 
 /// Returns the images that the releases of stacks name.
@@ -366,7 +379,8 @@ impl ImageStore for DaemonBackend {
         Ok(tokio_util::io::ReaderStream::new(reader).boxed())
     }
 
-    async fn image_prune(&self, prune: Prune) -> Result<(Vec<ImageRemoval>, u64)> {
+    async fn image_prune(&self, mut prune: Prune) -> Result<(Vec<ImageRemoval>, u64)> {
+        prune.used_names = self.used_names();
         let images = self.store().list();
         let in_use = || {
             let view = self.node.manager().map(|it| it.store()).unwrap_or_default();

@@ -228,6 +228,18 @@ impl Standalones {
         readable.chain(others).collect()
     }
 
+    /// Returns the references by which users have named these images.
+    pub fn image_names(&self) -> Vec<String> {
+        let mut names = Vec::new();
+        for container in self.0.registry().containers.values() {
+            let settings = &container.record().settings;
+            names.push(settings.spec.container.image.clone());
+            let mounts = settings.host.image_mounts.iter();
+            names.extend(mounts.map(|mount| mount.image.clone()));
+        }
+        names
+    }
+
     /// Returns true if the image of a container is unknown, because its record cannot be read.
     pub fn has_unknown_images(&self) -> bool {
         self.0.unreadable.values().any(BTreeSet::is_empty)

@@ -268,6 +268,8 @@ pub async fn prune(call: Call) -> Answer {
         until,
         labels: list("label"),
         not_labels: list("label!"),
+        // The node knows them.
+        used_names: Vec::new(),
     };
     let (done, freed) = call.backend.image_prune(prune).await?;
     call.backend.pruned(wsw_api::event::Kind::Image, freed);

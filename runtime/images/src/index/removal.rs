@@ -5,7 +5,7 @@
 //! has exited needs its files for the next start.
 
 use super::Index;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::image::ImageRemoval;
 use wsw_api::reference::{Parts, Reference, familiar};
 use wsw_api::runtime::{Error, Result};
@@ -142,6 +142,25 @@ impl Index {
         let mut tags = self.tags(digest);
         tags.retain(|tag| Reference::parse(tag).is_ok_and(|tag| tag.name == reference.name));
         Some((tags, Vec::new()))
+    }
+
+    /// Removes the tags of an image that are not among `used`. Its last tag stays.
+    pub(crate) fn untag_spare(
+        &mut self,
+        digest: &str,
+        used: &BTreeSet<String>,
+    ) -> Vec<ImageRemoval> {
+        let tags = self.tags(digest).into_iter();
+        let (kept, mut spare): (Vec<_>, Vec<_>) = tags.partition(|tag| used.contains(tag));
+        if kept.is_empty() {
+            spare.pop();
+        }
+        let mut done = Vec::new();
+        for tag in spare {
+            self.names.remove(&tag);
+            done.push(ImageRemoval::Untagged(familiar(&tag).to_owned()));
+        }
+        done
     }
 
     /// Removes all names of an image.

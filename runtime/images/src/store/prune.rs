@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::Time;
 use wsw_api::image::{Image, ImageRemoval, Prune};
+use wsw_api::reference::Reference;
 use wsw_api::time::{Nanos, SECOND};
 use wsw_archive::files;
 
@@ -62,8 +63,8 @@ impl LastUses {
 }
 
 impl Images {
-    /// Removes the selected images. Returns the removed names and ids, and the number of freed
-    /// bytes.
+    /// Removes the selected images, and the spare tags of those in use. Returns the removed names and
+    /// ids, and the number of freed bytes.
     pub async fn prune(
         &self,
         prune: Prune,
@@ -71,12 +72,23 @@ impl Images {
     ) -> wsw_api::Result<(Vec<ImageRemoval>, u64)> {
         let mut removal = self.claims.begin_removal();
         let in_use = in_use();
+        let used_digests: BTreeSet<String> = in_use.keys().cloned().collect();
+        let references = prune.used_names.iter();
+        let references = references.filter_map(|name| Reference::parse(name).ok());
+        let used_tags: BTreeSet<String> = references.map(|name| name.tagged()).collect();
         let before = self.size();
         let changed = self.change(move |index| {
             let done = removal.choose(index, in_use, |index, in_use| {
                 let unwanted =
                     |image: &Image| !in_use.contains_key(&image.digest) && wants(&prune, image);
-                Ok(delete(index, unwanted))
+                let mut done = delete(index, unwanted);
+                // The name by which a new container has claimed an image is unknown.
+                for digest in &used_digests {
+                    if index.image(digest).is_some_and(|it| wants(&prune, &it)) {
+                        done.extend(index.untag_spare(digest, &used_tags));
+                    }
+                }
+                Ok(done)
             })?;
             Ok((done, removal))
         });

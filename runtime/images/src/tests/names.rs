@@ -297,6 +297,30 @@ async fn keeps_images_in_use() {
 }
 
 #[tokio::test]
+async fn pruning_leaves_an_image_in_use_its_used_tags_or_else_its_last() {
+    let store = Store::new();
+    store.load(artifact("a:1", &module("m"))).await.unwrap();
+    for name in ["a:2", "a:3", "b:1"] {
+        store.images.tag("a:1", name).await.unwrap();
+    }
+    let digest = store.images.resolve("a:1").unwrap().digest;
+    let in_use = BTreeMap::from([(digest.clone(), container("0123456789ab", false))]);
+    for (all, used, left) in [
+        (false, &[][..], &["a:1", "a:2", "a:3", "b:1"][..]),
+        (true, &["a:1", "a:2"], &["a:1", "a:2"]),
+        (true, &[digest.as_str()], &["a:2"]),
+    ] {
+        let prune = Prune {
+            all,
+            used_names: used.iter().map(ToString::to_string).collect(),
+            ..Prune::default()
+        };
+        store.images.prune(prune, || in_use.clone()).await.unwrap();
+        assert_eq!(store.images.resolve(&digest).unwrap().tags, left);
+    }
+}
+
+#[tokio::test]
 async fn forced_removal_untags_images_of_exited_containers() {
     let store = Store::new();
     store
