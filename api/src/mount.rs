@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::path::Path;
 
 /// Size of a tmpfs when the user sets none (the kernel's default is half of the machine's memory).
 pub const DEFAULT_TMPFS_BYTES: u64 = 64 << 20;
@@ -171,6 +172,18 @@ impl Mount {
         self.bind.unwrap_or_default().propagation
     }
 
+    /// Returns true for a bind mount whose default propagation is `rslave`, as in Docker: its source
+    /// contains the data root or lies in it, so a private copy would hold on to the mounts of others.
+    pub fn follows_node(&self, data_root: &Path) -> bool {
+        let (source, options) = (Path::new(&self.source), self.bind.unwrap_or_default());
+        self.kind == MountKind::Bind
+            && (source.starts_with(data_root) || data_root.starts_with(source))
+            && options.propagation.is_default()
+            && !options.non_recursive
+            // Later mounts would be writable.
+            && !options.read_only_force_recursive
+    }
+
     /// Path within a volume; empty for the whole volume.
     pub fn subpath(&self) -> &str {
         self.volume.as_ref().map_or("", |volume| &volume.subpath)
@@ -208,12 +221,52 @@ impl Mount {
 /// Docker's error for a mount on the root directory, which only a Wasm task can have.
 pub const NOT_ON_ROOT: &str = "invalid specification: destination can't be '/'";
 
+/// Go's `filepath.Clean`: removes empty parts and dots, and resolves `..` as far as the text allows.
+pub fn clean(path: &str) -> String {
+    let rooted = path.starts_with('/');
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." if parts.last().is_some_and(|last| *last != "..") => drop(parts.pop()),
+            ".." if rooted => {}
+            part => parts.push(part),
+        }
+    }
+    match (rooted, parts.join("/")) {
+        (true, joined) => format!("/{joined}"),
+        (false, joined) if joined.is_empty() => ".".to_owned(),
+        (false, joined) => joined,
+    }
+}
+
 /// True if the target of a mount is the root directory.
 pub fn is_root(target: &str) -> bool {
-    let step = |depth: usize, part| match part {
-        "" | "." => depth,
-        ".." => depth.saturating_sub(1),
-        _ => depth + 1,
-    };
-    target.split('/').fold(0, step) == 0
+    clean(&format!("/{target}")) == "/"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn binds_around_and_in_the_data_root_follow_the_node() {
+        let follows = |source: &str, bind| {
+            let mount = Mount {
+                source: source.into(),
+                bind,
+                ..Mount::default()
+            };
+            mount.follows_node(Path::new("/var/lib/wsw"))
+        };
+        for source in ["/", "/var/lib/", "/var/lib/wsw/volumes"] {
+            assert!(follows(source, None), "{source}");
+        }
+        assert!(!follows("/var/lib/wsw2", None) && !follows("/srv", None));
+        let strict = BindOptions {
+            read_only_force_recursive: true,
+            ..BindOptions::default()
+        };
+        assert!(!follows("/", Some(strict)));
+    }
 }

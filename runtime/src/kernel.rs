@@ -9,6 +9,7 @@ use rustix::mount::{
     FsMountFlags, FsOpenFlags, MountAttrFlags, MountPropagationFlags, MoveMountFlags,
     OpenTreeFlags, UnmountFlags,
 };
+use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -222,6 +223,28 @@ pub(crate) fn detach(mount_point: &Path) -> io::Result<()> {
     }
 }
 
+/// Runs `work` on a thread that has the mounts and the root directory of another namespace.
+#[allow(
+    unsafe_code,
+    reason = "rustix marks unshare as unsafe for the sake of shared descriptors"
+)]
+pub(crate) fn in_mount_namespace(
+    namespace: BorrowedFd<'_>,
+    work: impl FnOnce() -> io::Result<()> + Send,
+) -> io::Result<()> {
+    let enter = move || {
+        // SAFETY: this thread gets a root and a working directory of its own; descriptors stay shared.
+        unsafe { rustix::thread::unshare_unsafe(UnshareFlags::FS) }?;
+        rustix::thread::move_into_link_name_space(namespace, Some(LinkNameSpaceType::Mount))?;
+        work()
+    };
+    std::thread::scope(|scope| {
+        let thread = std::thread::Builder::new().spawn_scoped(scope, enter)?;
+        let ended = |_| io::Error::other("the thread in a mount namespace has ended");
+        thread.join().map_err(ended)?
+    })
+}
+
 /// Mount points at or below `directory`, the innermost first.
 pub(crate) fn mounted_below(directory: &Path) -> Vec<PathBuf> {
     let table = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
@@ -292,7 +315,7 @@ pub(crate) fn table() -> io::Result<Vec<(PathBuf, String)>> {
 }
 
 /// Mount points in a `mountinfo` table, in which blanks and similar characters are octal.
-fn points(table: &[u8]) -> Vec<PathBuf> {
+pub(crate) fn points(table: &[u8]) -> Vec<PathBuf> {
     use std::os::unix::ffi::OsStringExt;
     let field = |line: &[u8]| line.split(|byte| *byte == b' ').nth(4).map(unescape);
     table

@@ -172,21 +172,26 @@ mod strict {
             node.line(&format!("{step} app")).ok();
         }
 
+        // Its mount is `rslave` by default, and has one of its own inside.
+        let runtime = format!("--runtime {}", shim.display());
+        node.line(&format!(
+            "run -d --name agent {runtime} {quick} -v /:/host:ro --tmpfs /host/tmp {INFINITE}"
+        ))
+        .ok();
         let late = "mount -t tmpfs t /mnt/late && echo late >/mnt/late/f";
         run(Command::new("nsenter").args(["-m", "-t", &node.pid().to_string(), "sh", "-c", late]))
             .ok();
-        let runtime = std::fs::read_to_string(node.directory().join("e/oci/runtime.json"))
-            .unwrap_or_default();
         for (name, seen) in [("one", "below"), ("other", "below"), ("two", "belowlate\n")] {
             let script = "cat /host/mnt/f /host/mnt/late/f; true >>/host/mnt/f";
             let done = node.wsw(&["exec", &container_of(&node, name), "sh", "-c", script]);
-            // The manual names this exception.
-            let is_writable = name == "two" && runtime.contains(r#""refuses_rro":true"#);
-            assert!(
-                done.out == seen && done.err.contains("Read-only") != is_writable,
-                "{done}"
-            );
+            assert!(done.out == seen && done.err.contains("Read-only"), "{done}");
         }
+        let script = "cat /host/mnt/late/f; true >/host/tmp/f && echo own; true >>/host/mnt/f";
+        let done = node.wsw(&["exec", "agent", "sh", "-c", script]);
+        assert!(
+            done.out == "late\nown\n" && done.err.contains("Read-only"),
+            "{done}"
+        );
         let read = steps(&node, "reader", &["--mount", root], &["read:/host/mnt/f"]);
         assert!(read[0].contains("below"), "{read:?}");
         let refused = node.line(&format!("run -v /mnt:/m:rslave {}", guest_path("tick")));

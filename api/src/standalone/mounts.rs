@@ -22,6 +22,13 @@ pub struct MountOptions {
     pub is_anonymous: bool,
 }
 
+impl MountOptions {
+    /// Returns the propagation that the user has chosen, if any.
+    pub fn stated_propagation(&self) -> Option<Propagation> {
+        Propagation::parse(&self.propagation).filter(|_| !self.propagation.is_empty())
+    }
+}
+
 /// Files of an image that are mounted into a container (`--mount type=image`).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -62,7 +69,7 @@ const TMPFS_VALUES: [&str; 7] = [
     "mpol",
 ];
 /// Options of a tmpfs without a value; those of one row exclude each other.
-const TMPFS_FLAGS: [(&str, &str); 10] = [
+const TMPFS_FLAGS: [(&str, &str); 11] = [
     ("ro", "rw"),
     ("exec", "noexec"),
     ("suid", "nosuid"),
@@ -72,6 +79,7 @@ const TMPFS_FLAGS: [(&str, &str); 10] = [
     ("diratime", "nodiratime"),
     ("relatime", "norelatime"),
     ("strictatime", "nostrictatime"),
+    ("mand", "nomand"),
     ("dirsync", ""),
 ];
 /// Docker's defaults for a tmpfs.
@@ -228,6 +236,10 @@ fn option_key(word: &str) -> Option<String> {
     if let Some((name, _)) = word.split_once('=') {
         return TMPFS_VALUES.contains(&name).then(|| name.to_owned());
     }
+    let is_unbindable = ["unbindable", "runbindable"].contains(&word);
+    if is_unbindable || (!word.is_empty() && Propagation::parse(word).is_some()) {
+        return Some("propagation".to_owned());
+    }
     let mut flags = TMPFS_FLAGS.iter();
     let row = flags.find(|(on, off)| !word.is_empty() && [*on, *off].contains(&word));
     row.map(|(on, _)| (*on).to_owned())
@@ -303,6 +315,8 @@ mod tests {
             read_tmpfs("/run", "colour=red").unwrap_err(),
             "invalid tmpfs option [\"colour=red\"]"
         );
+        let (_, more) = read_tmpfs("/run", "shared,rslave").unwrap();
+        assert_eq!(tmpfs_options(&more.tmpfs).unwrap()[3..], ["rslave"]);
         assert!(read_tmpfs("run", "").unwrap_err().contains("absolute"));
     }
 }

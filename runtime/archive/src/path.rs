@@ -3,24 +3,7 @@
 //!
 //! Pure text: links are resolved by the kernel, never here.
 
-/// Go's `filepath.Clean`: removes empty parts and dots, and resolves `..` as far as the text allows.
-pub fn clean(path: &str) -> String {
-    let rooted = path.starts_with('/');
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." if parts.last().is_some_and(|last| *last != "..") => drop(parts.pop()),
-            ".." if rooted => {}
-            part => parts.push(part),
-        }
-    }
-    match (rooted, parts.join("/")) {
-        (true, joined) => format!("/{joined}"),
-        (false, joined) if joined.is_empty() => ".".to_owned(),
-        (false, joined) => joined,
-    }
-}
+pub use wsw_api::mount::clean;
 
 /// Go's `filepath.Join` of two parts.
 pub fn join(directory: &str, name: &str) -> String {

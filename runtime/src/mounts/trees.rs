@@ -26,6 +26,11 @@ impl Roots {
         Self(roots.map(real).into())
     }
 
+    /// The data root.
+    pub(crate) fn data(&self) -> Option<&Path> {
+        self.0.first().map(PathBuf::as_path)
+    }
+
     /// Makes a detached copy of a source. A recursive one has the mounts below it, except for those
     /// of tasks.
     pub(crate) fn clone_tree(

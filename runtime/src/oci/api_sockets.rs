@@ -10,7 +10,6 @@ use crate::kernel;
 use crate::oci::bundle::Record;
 use rustix::fs::{AtFlags, CWD, FileType, OFlags};
 use rustix::mount::UnmountFlags;
-use rustix::thread::{LinkNameSpaceType, UnshareFlags};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, FileTypeExt};
@@ -99,12 +98,7 @@ pub(super) fn repair(record: &Record, pid: u32) {
             if kernel::has_recursive_read_only() {
                 kernel::make_read_only(socket.as_fd(), false)?;
             }
-            let target = PathBuf::from(target);
-            let thread =
-                std::thread::Builder::new().spawn(move || replace(&namespace, &socket, &target))?;
-            thread
-                .join()
-                .map_err(|_| io::Error::other("its thread has ended"))?
+            kernel::in_mount_namespace(namespace.as_fd(), || replace(&socket, Path::new(target)))
         })();
         if let Err(error) = repaired {
             tracing::warn!(task = %record.task, %error, "container has lost its API socket; restart it");
@@ -112,15 +106,8 @@ pub(super) fn repair(record: &Record, pid: u32) {
     }
 }
 
-/// Moves the calling thread into a mount namespace for good, and replaces the mount at `target`.
-#[allow(
-    unsafe_code,
-    reason = "rustix marks unshare as unsafe for the sake of shared descriptors"
-)]
-fn replace(namespace: &OwnedFd, socket: &OwnedFd, target: &Path) -> io::Result<()> {
-    // SAFETY: this thread gets a root and a working directory of its own; descriptors stay shared.
-    unsafe { rustix::thread::unshare_unsafe(UnshareFlags::FS) }?;
-    rustix::thread::move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Mount))?;
+/// Replaces the mount at `target`. Runs in the container's mount namespace.
+fn replace(socket: &OwnedFd, target: &Path) -> io::Result<()> {
     let (directory, name) = target
         .parent()
         .zip(target.file_name())

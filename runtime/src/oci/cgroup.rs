@@ -2,13 +2,14 @@
 //!
 //! Owns: detecting a kill for lack of memory, removing groups that a crash left, and removing the
 //! parents of all groups with the last one.
-//! It also lifts the limit of processes.
+//! It also lifts limits.
 //! Never: sets a limit (the runtime does).
 
 use crate::oci::bundle::Record;
 use crate::oci::bundle::resources::KernelLimits;
 use crate::oci::host::tools::Tools;
 use crate::volumes::pause::Freezer;
+use oci_spec::runtime::{LinuxCpu, LinuxResources};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
@@ -39,10 +40,30 @@ pub(super) fn killed_for_memory(tools: &Tools, group: &str) -> bool {
     oom_kills(&fs::read_to_string(file).unwrap_or_default()) > 0
 }
 
-/// Removes the limit of processes, for which runtimes have no common value: crun 1.8 refuses -1.
-pub(super) fn lift_pids_limit(tools: &Tools, group: &str) -> std::io::Result<()> {
-    let controller = if tools.cgroup2 { "" } else { "/pids" };
-    fs::write(format!("{ROOT}{controller}{group}/pids.max"), "max")
+/// Removes the limit of processes and the CPU quota, unless `resources` has them. Runtimes have no common
+/// value for that: crun 1.8 refuses -1, and with cgroup v2 every crun ignores it as a quota.
+pub(super) fn lift_limits(
+    tools: &Tools,
+    group: &str,
+    resources: &LinuxResources,
+) -> std::io::Result<()> {
+    let missing = kernel_limits(tools).missing;
+    let write = |controller: &str, file: &str, value: &str| {
+        let hierarchy = if tools.cgroup2 { "" } else { controller };
+        fs::write(format!("{ROOT}/{hierarchy}{group}/{file}"), value)
+    };
+    if resources.pids().is_none() && !missing.pids {
+        write("pids", "pids.max", "max")?;
+    }
+    let has_quota = resources.cpu().as_ref().and_then(LinuxCpu::quota).is_some();
+    if has_quota || missing.cpu_quota {
+        Ok(())
+    } else if tools.cgroup2 {
+        // The period stays.
+        write("cpu", "cpu.max", "max")
+    } else {
+        write("cpu", "cpu.cfs_quota_us", "-1")
+    }
 }
 
 pub(super) fn freezer(tools: &Tools, group: &str) -> Freezer {

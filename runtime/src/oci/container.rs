@@ -6,7 +6,7 @@
 
 use crate::clock::now;
 use crate::executor::{Exit, ProcessStart, RunState, TaskRequest};
-use crate::oci::bundle::{self, Record, resources};
+use crate::oci::bundle::{self, Record, read_only, resources};
 use crate::oci::host::hybrid_cgroups;
 use crate::oci::io::logs::Pump;
 use crate::oci::io::stdin::Reader;
@@ -236,6 +236,7 @@ impl Container {
                 Err(refusal) => return Err(refused("create", &program, refusal)),
             }
         }
+        read_only::complete(&oci.bundles, self.task).await?;
         oci.volumes.begin(self.task);
         let at = now();
         match shim.start(&id, "").await {
@@ -396,11 +397,9 @@ impl Container {
         let resources = resources::limits(&settings.spec.resources.limits, &settings.host, kernel)?;
         let text = serde_json::to_vec(&resources).map_err(bundle::entries::invalid)?;
         shim.update(&self.task.to_string(), text).await?;
-        if resources.pids().is_none() && !kernel.missing.pids {
-            let group = cgroup::task_path(&oci.tools, &record);
-            cgroup::lift_pids_limit(&oci.tools, &group)
-                .map_err(|error| Error::io(format_args!("lift the limit of processes"), &error))?;
-        }
+        let group = cgroup::task_path(&oci.tools, &record);
+        cgroup::lift_limits(&oci.tools, &group, &resources)
+            .map_err(|error| Error::io("lift a limit of the container", &error))?;
         let bundle = oci.bundles.path(self.task);
         files::blocking(move || bundle::config_file::update_resources(&bundle, &resources)).await?
     }

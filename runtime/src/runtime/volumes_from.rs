@@ -4,7 +4,7 @@
 
 use super::Runtime;
 use crate::volumes::own_name;
-use std::path::Path;
+use wsw_api::mount::clean;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{Settings, container};
@@ -36,7 +36,7 @@ impl Runtime {
 
 /// Adds a mount unless its target is taken. A target alone (`-v /data`) gives way.
 fn inherit(settings: &mut Settings, mut mount: Mount, read_only: bool, is_anonymous: bool) {
-    let is_same = |target: &str| Path::new(target) == Path::new(&mount.target);
+    let is_same = |target: &str| clean(target) == clean(&mount.target);
     let own = &mut settings.spec.container.mounts;
     own.retain(|own| {
         let is_bare =

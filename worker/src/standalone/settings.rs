@@ -177,6 +177,10 @@ fn set(settings: &mut Settings, update: &ResourceUpdate) {
     put(restart, &update.restart);
     put(&mut limits.memory_bytes, &update.memory_bytes);
     put(&mut limits.nano_cpus, &update.nano_cpus);
+    // A negative quota also lifts the one that `--cpus` has set.
+    if update.cpu_quota.is_some_and(i64::is_negative) {
+        limits.nano_cpus = 0;
+    }
     // Docker's 0 and -1 both mean no limit.
     let pids = update
         .pids

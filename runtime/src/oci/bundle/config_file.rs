@@ -9,12 +9,12 @@
 use super::{CONFIG, entries, resources};
 use crate::executor::TaskRequest;
 use crate::payloads::Payloads;
-use oci_spec::runtime::{LinuxResources, Process, Spec};
+use oci_spec::runtime::{LinuxResources, Mount, Process, Spec};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 
 /// Writes the spec that the shim reads. Blocking.
@@ -50,6 +50,16 @@ pub(crate) fn read_process(bundle: &Path) -> Result<Process> {
         process: Process,
     }
     read(bundle).map(|Part { process }| process)
+}
+
+/// Reads the targets of the container's mounts. Blocking.
+pub(super) fn read_targets(bundle: &Path) -> Result<Vec<PathBuf>> {
+    #[derive(Deserialize)]
+    struct Part {
+        mounts: Vec<Mount>,
+    }
+    let Part { mounts } = read(bundle)?;
+    Ok(mounts.iter().map(Mount::destination).cloned().collect())
 }
 
 /// Changes the limits that are set in `changes`, and keeps everything else. Blocking.

@@ -1,7 +1,7 @@
 //! Capabilities, resource limits, kernel parameters and init binary of a container.
 //!
 //! Owns: Docker's rules: adding takes precedence over dropping, defaults, the paths of init
-//! binaries. Pure except for reading this process's capabilities and finding binaries on the node.
+//! binaries. Pure except for reading this process's capabilities and limits, and finding binaries on the node.
 
 use crate::oci::bundle::entries::{constant, invalid};
 use oci_spec::runtime::{
@@ -85,13 +85,12 @@ pub(crate) fn capabilities(names: &[&str], uid: u32) -> Result<LinuxCapabilities
 
 /// Resource limits of processes: the service's own, then the node's defaults.
 pub(crate) fn rlimits(own: &[Ulimit], defaults: &[Ulimit]) -> Result<Vec<PosixRlimit>> {
-    // -1, all bits set, is the kernel's "no limit".
-    let number = |limit: i64| u64::try_from(limit).unwrap_or(u64::MAX);
     let defaults = defaults
         .iter()
         .filter(|default| !own.iter().any(|limit| limit.name == default.name));
     let convert = |limit: &Ulimit| {
         let name = format!("RLIMIT_{}", limit.name.to_uppercase());
+        let number = |value: i64| u64::try_from(value).unwrap_or_else(|_| unlimited(&limit.name));
         PosixRlimitBuilder::default()
             .typ(constant::<PosixRlimitType>("ulimit", &name)?)
             .hard(number(limit.hard))
@@ -100,6 +99,20 @@ pub(crate) fn rlimits(own: &[Ulimit], defaults: &[Ulimit]) -> Result<Vec<PosixRl
             .map_err(invalid)
     };
     own.iter().chain(defaults).map(convert).collect()
+}
+
+/// Returns the value for -1: all bits set, except for open files, where the kernel refuses that.
+fn unlimited(name: &str) -> u64 {
+    let most_files = || {
+        let text = std::fs::read_to_string("/proc/sys/fs/nr_open").ok()?;
+        let of_kernel: u64 = text.trim().parse().ok()?;
+        // Without the capability, a runtime cannot raise the limit that it inherits.
+        let inherited = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
+        let ceiling = inherited.filter(|_| !own().contains(&"CAP_SYS_RESOURCE"));
+        Some(ceiling.unwrap_or(of_kernel))
+    };
+    let most = (name == "nofile").then(most_files).flatten();
+    most.unwrap_or(u64::MAX)
 }
 
 /// Kernel parameters: Docker's defaults, which let a container without capabilities serve port 80,
@@ -178,12 +191,13 @@ mod tests {
             hard,
         };
         let limits = rlimits(
-            &[limit("nofile", 5, -1)],
+            &[limit("nofile", 5, 9)],
             &[limit("nofile", 1, 1), limit("core", 0, -1)],
         );
         assert_eq!(
             json!(limits.unwrap()),
-            json!([{"type": "RLIMIT_NOFILE", "hard": u64::MAX, "soft": 5}, {"type": "RLIMIT_CORE", "hard": u64::MAX, "soft": 0}])
+            json!([{"type": "RLIMIT_NOFILE", "hard": 9, "soft": 5}, {"type": "RLIMIT_CORE", "hard": u64::MAX, "soft": 0}])
         );
+        assert!(unlimited("nofile") < u64::MAX);
     }
 }

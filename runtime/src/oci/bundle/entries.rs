@@ -17,6 +17,7 @@ pub(crate) fn mount(
     source: impl Into<PathBuf>,
     options: &[impl ToString],
 ) -> Mount {
+    let target = wsw_api::mount::clean(&target.into().to_string_lossy());
     let mut mount = Mount::default();
     mount
         .set_destination(target.into())

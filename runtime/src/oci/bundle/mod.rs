@@ -18,6 +18,7 @@ pub(crate) mod image_mounts;
 pub(crate) mod init_files;
 pub(crate) mod mounts;
 pub(crate) mod proc;
+pub(crate) mod read_only;
 pub(crate) mod resources;
 pub(crate) mod rootfs;
 mod seccomp;

@@ -2,16 +2,17 @@
 //!
 //! Owns: Docker's checks and options. The runtime does the mounting, in the container's mount
 //! namespace. The subpath of a volume is mounted at `<bundle>/m/<i>` first: another container
-//! could replace it by a symbolic link before the runtime looks it up. So is a read-only source
-//! for a runtime that cannot protect the mounts below it.
-//! Invariant: a volume is marked as used before anything refers to it.
+//! could replace it by a symbolic link before the runtime looks it up. So is a private read-only
+//! source for a runtime that cannot protect the mounts below it.
+//! Invariants: a volume is marked as used before anything refers to it; no container starts with a
+//! writable mount below a read-only one, unless its settings ask for that.
 //! Never: removes what a source contains.
 
 use crate::executor::TaskRequest;
 use crate::kernel;
 use crate::mounts::source::{self, Source};
 use crate::mounts::{DIRECTORY, Roots};
-use crate::oci::bundle::entries;
+use crate::oci::bundle::{entries, read_only};
 use crate::oci::{bundle, copy};
 use crate::payloads::PayloadDirectory;
 use crate::volumes::{Kind, Volumes, own_name};
@@ -20,7 +21,7 @@ use std::io;
 use std::os::fd::AsFd;
 use std::path::Path;
 use wsw_api::TaskId;
-use wsw_api::mount::{DEFAULT_TMPFS_MODE, Propagation};
+use wsw_api::mount::{DEFAULT_TMPFS_MODE, Propagation, clean};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{BindOptions, Mount, MountKind};
 use wsw_api::standalone::{MountOptions, tmpfs_options};
@@ -47,7 +48,7 @@ pub(crate) fn list(request: &TaskRequest, donated: &[Mount], declared: &[String]
         let more = request
             .host()
             .and_then(|host| host.mount_options.get(&mount.target));
-        if let Some(mode) = more.and_then(|more| Propagation::parse(&more.propagation)) {
+        if let Some(mode) = more.and_then(MountOptions::stated_propagation) {
             mount.bind.get_or_insert_default().propagation = mode;
         }
     }
@@ -107,7 +108,7 @@ pub(crate) fn payloads(directories: &[PayloadDirectory]) -> Vec<oci::Mount> {
 }
 
 fn same(one: &str, other: &str) -> bool {
-    one.trim_end_matches('/') == other.trim_end_matches('/')
+    clean(one) == clean(other)
 }
 
 impl MountInputs<'_> {
@@ -116,13 +117,29 @@ impl MountInputs<'_> {
         self.request.host()?.mount_options.get(&mount.target)
     }
 
+    /// Returns true for a bind mount that is `rslave` without saying so. That of a service never is,
+    /// because a propagation needs a grant there.
+    fn follows_node(&self, mount: &Mount) -> bool {
+        let is_stated = self.more(mount).and_then(MountOptions::stated_propagation);
+        self.request.standalone.is_some()
+            && is_stated.is_none()
+            && self
+                .roots
+                .data()
+                .is_some_and(|root| mount.follows_node(root))
+    }
+
     fn one(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         match mount.kind {
             MountKind::Bind => {
-                let options = mount.bind.unwrap_or_default();
+                let mut options = mount.bind.unwrap_or_default();
                 let path = Path::new(&mount.source);
                 source::exists(path, options.create_mountpoint)?;
                 check_source(path, options.propagation)?;
+                // As in Docker, it stays private on a node whose mounts do not propagate.
+                if self.follows_node(mount) && check_source(path, Propagation::Rslave).is_ok() {
+                    options.propagation = Propagation::Rslave;
+                }
                 self.bind(index, mount, path, options, &[])
             }
             MountKind::Volume => self.volume(index, mount),
@@ -204,18 +221,18 @@ impl MountInputs<'_> {
         let mut path = path.to_owned();
         let is_deep = !options.non_recursive && !options.read_only_non_recursive && path.is_dir();
         if self.starts && read_only && is_deep {
-            let is_possible = kernel::has_recursive_read_only();
-            if is_possible && (self.has_rro)() {
+            if !kernel::has_recursive_read_only() {
+                refuse_mounts_below(&path, options)?;
+            } else if (self.has_rro)() {
                 words.push("rro");
-            } else if is_possible && options.propagation.is_private() {
+            } else if options.propagation.is_private() {
                 let copy = self.bundle.join(DIRECTORY).join(index.to_string());
                 self.copy_read_only(&path, &copy).map_err(|e| {
                     Error::io(format_args!("mount {} read-only", path.display()), &e)
                 })?;
                 path = copy;
-            } else if options.read_only_force_recursive {
-                let why = "ReadOnlyForceRecursive needs Linux 5.12 and a private propagation";
-                return Err(source::invalid("bind", why));
+            } else {
+                read_only::note(self.bundle, &mount.target)?;
             }
         }
         Ok(entries::bind(&mount.target, path, &words))
@@ -231,6 +248,20 @@ impl MountInputs<'_> {
         std::fs::create_dir_all(mount_point)?;
         kernel::attach(tree.as_fd(), mount_point)
     }
+}
+
+/// Refuses a read-only source with mounts below it, on a kernel that cannot protect them.
+fn refuse_mounts_below(path: &Path, options: BindOptions) -> Result<()> {
+    let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+    let has_mounts = kernel::mounted_below(&real).iter().any(|it| *it != real);
+    if has_mounts || options.read_only_force_recursive {
+        let why = format!(
+            "the mounts below {} can be read-only with Linux 5.12 or newer; set bind-recursive to disabled or writable",
+            path.display()
+        );
+        return Err(source::invalid("bind", why));
+    }
+    Ok(())
 }
 
 /// Mounts an opened source, without the mounts below it, at a path in the bundle.

@@ -1,7 +1,9 @@
 //! Limits and devices of a container's cgroup, by Docker's rules.
 //!
 //! Owns: their form in the runtime spec, for a new container and for a change of a running one. Pure.
-//! Never: writes to a cgroup (the runtime does).
+//! Invariant: a missing quota or limit of processes is left out, and never written as -1, which some
+//! runtimes refuse and others ignore. [`crate::oci::cgroup::lift_limits`] removes it from a running container.
+//! Never: writes to a cgroup.
 
 use crate::executor::TaskRequest;
 use crate::oci::bundle::entries::{allow_device, invalid, non_empty};
@@ -19,6 +21,9 @@ use wsw_api::standalone::HostOptions;
 /// Docker's period of a CPU limit, in microseconds.
 const CPU_PERIOD: u64 = 100_000;
 const WHOLE_CPU: u128 = 1_000_000_000;
+/// The kernel's range of CPU shares. Outside of it runc fails, and so does crun with cgroup v2.
+const SHARES: (u64, u64) = (2, 262_144);
+
 /// Limits that the node's kernel supports. The runtime fails on others, Docker ignores them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct KernelLimits {
@@ -154,13 +159,13 @@ fn quota(nano_cpus: u64) -> Result<i64> {
 
 fn cpu(nano_cpus: u64, host: &HostOptions) -> Result<LinuxCpu> {
     let (quota, period) = match nano_cpus {
-        0 => (host.cpu_quota, host.cpu_period),
+        0 => (host.cpu_quota.max(0), host.cpu_period),
         _ => (quota(nano_cpus)?, CPU_PERIOD),
     };
     let mut cpu = LinuxCpu::default();
     cpu.set_quota(non_empty(quota))
         .set_period(non_empty(period))
-        .set_shares(non_empty(host.cpu_shares))
+        .set_shares(non_empty(host.cpu_shares).map(|shares| shares.clamp(SHARES.0, SHARES.1)))
         .set_cpus(non_empty(host.cpuset_cpus.clone()))
         .set_mems(non_empty(host.cpuset_mems.clone()));
     Ok(cpu)
@@ -168,9 +173,12 @@ fn cpu(nano_cpus: u64, host: &HostOptions) -> Result<LinuxCpu> {
 
 /// Enters changed resources into those of a container's spec.
 pub(super) fn merge(current: &mut Value, changes: &LinuxResources) -> Result<()> {
+    // The limits that a change can lift.
     if let Some(current) = current.as_object_mut() {
-        // The only limit that a change can lift.
         current.remove("pids");
+    }
+    if let Some(cpu) = current.get_mut("cpu").and_then(Value::as_object_mut) {
+        cpu.remove("quota");
     }
     let changes = serde_json::to_value(changes).map_err(invalid)?;
     for (name, group) in changes.as_object().into_iter().flatten() {
@@ -253,6 +261,19 @@ mod tests {
         let resources = encoded(&request, version_2);
         assert_eq!(resources["memory"], json!({"reservation": 5}));
         assert_eq!(resources.get("blockIO"), None);
+    }
+
+    #[test]
+    fn runtimes_get_no_negative_quota_and_no_shares_out_of_range() {
+        let mut current = json!({"cpu": {"quota": 30_000, "period": 50_000}});
+        let host = HostOptions {
+            cpu_quota: -1,
+            cpu_shares: 1,
+            ..HostOptions::default()
+        };
+        let changes = limits(&Resources::default(), &host, KernelLimits::default()).unwrap();
+        merge(&mut current, &changes).unwrap();
+        assert_eq!(current, json!({"cpu": {"period": 50_000, "shares": 2}}));
     }
 
     #[test]

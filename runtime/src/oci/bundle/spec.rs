@@ -249,9 +249,10 @@ fn hidden(host: &HostOptions, own: Option<&[String]>, defaults: &[&str]) -> Vec<
 /// Propagation that the root needs for its mounts to have theirs.
 fn root_propagation(mounts: &[Mount]) -> Option<&'static str> {
     let has = |names: [&str; 2]| {
-        mounts
+        let mut binds = mounts
             .iter()
-            .any(|mount| names.iter().any(|name| has_option(mount, name)))
+            .filter(|mount| entries::has_type(mount, "bind"));
+        binds.any(|mount| names.iter().any(|name| has_option(mount, name)))
     };
     if has(["shared", "rshared"]) {
         Some("shared")

@@ -2,6 +2,7 @@
 
 use super::Container;
 use wsw_api::TaskId;
+use wsw_api::mount::clean;
 use wsw_api::spec::{Mount, MountKind};
 use wsw_engine_types::container as api;
 
@@ -17,13 +18,7 @@ impl Container<'_> {
             .flat_map(|spec| &spec.mounts)
             .map(|mount| self.mount(self.task.id, mount))
             .collect();
-        let is_free = |path: &&String| {
-            !asked.iter().any(|mount| {
-                mount.target.as_deref().is_some_and(|target| {
-                    target.trim_end_matches('/') == path.trim_end_matches('/')
-                })
-            })
-        };
+        let is_free = |path: &&String| asked.iter().all(|mount| mount.target != Some(clean(path)));
         let volumes = self
             .image
             .filter(|image| image.platform.os == "linux")
@@ -63,7 +58,7 @@ impl Container<'_> {
                     .unwrap_or_default()
             }
             (None, MountKind::Tmpfs) => String::new(),
-            (None, _) => self.expanded(&mount.source),
+            (None, _) => clean(&self.expanded(&mount.source)),
         };
         api::MountPoint {
             kind: Some(mount.kind.as_str().into()),
@@ -74,7 +69,7 @@ impl Container<'_> {
             }),
             name: volume,
             source: Some(source),
-            target: Some(self.expanded(&mount.target)),
+            target: Some(clean(&self.expanded(&mount.target))),
             // As in moby: a volume's label is shared, a bind mount has none.
             mode: Some(if mount.kind == MountKind::Volume {
                 "z".into()

@@ -6,7 +6,7 @@
 
 use crate::convert::mount;
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::mount::{LOCAL_DRIVER, NOT_ON_ROOT, is_root, volume_name};
+use wsw_api::mount::{LOCAL_DRIVER, NOT_ON_ROOT, clean, is_root, volume_name};
 use wsw_api::spec::{Mount, MountKind};
 use wsw_api::standalone::{
     ImageMount, MountOptions, check_propagation, read_bind, read_tmpfs, tmpfs_options,
@@ -49,7 +49,10 @@ impl Mounts {
         Err(error)
     }
 
-    fn add(&mut self, (mount, options): (Mount, MountOptions)) {
+    fn add(&mut self, (mut mount, options): (Mount, MountOptions)) {
+        if mount.kind == MountKind::Bind {
+            mount.source = clean(&mount.source);
+        }
         if options != MountOptions::default() {
             self.options.insert(mount.target.clone(), options);
         }
@@ -91,12 +94,13 @@ pub fn read<'a>(host: &HostConfig, volumes: impl Iterator<Item = &'a String>) ->
     let mut targets = BTreeSet::new();
     let asked = mounts.list.iter().map(|mount| &mount.target);
     for target in asked.chain(mounts.images.iter().map(|mount| &mount.target)) {
-        if !targets.insert(without_slash(target).to_owned()) {
+        let target = clean(target);
+        if !targets.insert(target.clone()) {
             return Err(Error::invalid(format!("Duplicate mount point: {target}")));
         }
     }
     for target in volumes {
-        if targets.insert(without_slash(target).to_owned()) {
+        if targets.insert(clean(target)) {
             mounts.add(read_bind(target).map_err(Error::invalid)?);
         }
     }
@@ -107,11 +111,6 @@ pub fn read<'a>(host: &HostConfig, volumes: impl Iterator<Item = &'a String>) ->
         )));
     }
     Ok(mounts)
-}
-
-/// Returns a target without the slashes at its end, which do not make it another one.
-fn without_slash(target: &str) -> &str {
-    target.trim_end_matches('/')
 }
 
 fn invalid(kind: &str, why: &str) -> Error {
@@ -243,8 +242,8 @@ mod tests {
     fn refuses_invalid_mounts_with_mobys_errors() {
         for (json, message) in [
             (
-                r#"{"Binds":["/a:/x","/b:/x/"]}"#,
-                "Duplicate mount point: /x/",
+                r#"{"Binds":["/a:/x","/b:/y/../x/"]}"#,
+                "Duplicate mount point: /x",
             ),
             (r#"{"Mounts":[{"Target":"/x"}]}"#, "mount type unknown"),
             (

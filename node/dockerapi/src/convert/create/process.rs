@@ -13,6 +13,9 @@ use wsw_engine_types::task::HealthConfig;
 /// Adds the image's settings to those of the user.
 pub fn merge(config: &mut Config, image: &Image) -> Result<()> {
     check(config)?;
+    if let Some(path) = config.working_dir.as_mut().filter(|path| !path.is_empty()) {
+        *path = wsw_api::mount::clean(path);
+    }
     merge_text(&mut config.user, &image.user);
     merge_text(&mut config.working_dir, &image.working_dir);
     merge_text(&mut config.stop_signal, &image.stop_signal);
