@@ -9,6 +9,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 const PREFIX: &str = "com.docker.network.";
+/// Option of an endpoint: the name of its interface in the container.
+pub const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
+/// Option of an endpoint: kernel parameters of that interface, separated by commas.
+const INTERFACE_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 /// Longest name of an interface: the kernel's limit.
 pub const MAX_INTERFACE_NAME: usize = 15;
 
@@ -130,7 +134,8 @@ impl BridgeOptions {
                 return Err(unsupported(key, "the default network is bridge"));
             }
             "container_iface_prefix" if !["", "eth"].contains(&value) => {
-                return Err(unsupported(key, INTERFACE_NAMES));
+                let reason = "name each interface with the endpoint option ifname";
+                return Err(unsupported(key, reason));
             }
             "advertise_addr_nmsgs" | "advertise_addr_ms" if value != "0" => {
                 return Err(unsupported(
@@ -149,8 +154,6 @@ impl BridgeOptions {
         Ok(())
     }
 }
-
-const INTERFACE_NAMES: &str = "a container's interfaces are named eth0, eth1, …";
 
 fn invalid(key: &str, value: &str, expected: &str) -> Error {
     Error::invalid(format!("{key}: {value:?} is not valid; use {expected}"))
@@ -221,16 +224,86 @@ pub fn check(spec: &NetworkSpec) -> Result<Vec<String>> {
     Ok(warnings)
 }
 
+/// Settings of a container's interface in one network.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct InterfaceOptions {
+    /// None for the first free one of `eth0`, `eth1`, …
+    pub name: Option<String>,
+    pub sysctls: Vec<InterfaceSysctl>,
+}
+
+/// Kernel parameter of one interface, such as `net.ipv4.conf.IFNAME.forwarding=1`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct InterfaceSysctl {
+    /// Directory below `/proc/sys/net` that has one for each interface: `ipv4/conf`.
+    pub group: String,
+    pub name: String,
+    pub value: String,
+}
+
+impl InterfaceSysctl {
+    fn parse(text: &str) -> Option<Self> {
+        let (key, value) = text.split_once('=')?;
+        let parts: Vec<&str> = key.split('.').collect();
+        // Docker's client converts the option to lower case.
+        let [
+            "net",
+            family @ ("ipv4" | "ipv6" | "mpls"),
+            group @ ("conf" | "neigh"),
+            "IFNAME" | "ifname",
+            name,
+        ] = parts.as_slice()
+        else {
+            return None;
+        };
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+        (!name.is_empty() && name.bytes().all(is_plain)).then(|| Self {
+            group: format!("{family}/{group}"),
+            name: (*name).to_owned(),
+            value: value.to_owned(),
+        })
+    }
+}
+
+impl InterfaceOptions {
+    /// Reads the options of a stored endpoint. Earlier versions stored invalid values, which are ignored.
+    pub fn of(options: &Options) -> Self {
+        let mut read = Self::default();
+        for (key, value) in options {
+            let _ = read.set(key, value);
+        }
+        read
+    }
+
+    fn set(&mut self, key: &str, value: &str) -> Result<()> {
+        match key {
+            _ if value.is_empty() => {}
+            INTERFACE_NAME => {
+                if !is_interface_name(value) || ["lo", "all", "default"].contains(&value) {
+                    let expected = format!(
+                        "up to {MAX_INTERFACE_NAME} letters, digits, '-', '_' and '.', but not lo, all or default"
+                    );
+                    return Err(invalid(key, value, &expected));
+                }
+                self.name = Some(value.to_owned());
+            }
+            INTERFACE_SYSCTLS => {
+                let expected = "the form net.ipv4.conf.IFNAME.NAME=VALUE, with ipv4, ipv6 or mpls";
+                let one =
+                    |text| InterfaceSysctl::parse(text).ok_or_else(|| invalid(key, text, expected));
+                self.sysctls = value.split(',').map(one).collect::<Result<_>>()?;
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
 /// Checks the options of a container's or a service's endpoint in a network.
 pub fn endpoint(options: Option<Options>) -> Result<Options> {
     let options = options.unwrap_or_default();
-    for (key, _) in options.iter().filter(|(_, value)| !value.is_empty()) {
-        let reason = match key.strip_prefix(PREFIX) {
-            Some("endpoint.ifname") => INTERFACE_NAMES,
-            Some("endpoint.sysctls") => "use --sysctl with the interface's name, such as eth0",
-            _ => continue,
-        };
-        return Err(unsupported(key, reason));
+    for (key, value) in &options {
+        InterfaceOptions::default().set(key, value)?;
     }
     Ok(options)
 }
@@ -270,11 +343,28 @@ mod tests {
     }
 
     #[test]
-    fn endpoint_options_are_refused_by_name() {
-        for name in ["endpoint.ifname", "endpoint.sysctls"] {
-            let refused = endpoint(Some(options(name, "x"))).unwrap_err();
-            assert!(refused.message.contains(name));
+    fn bad_endpoint_options_are_refused_by_name() {
+        for (name, value) in [
+            ("endpoint.ifname", "lo"),
+            ("endpoint.ifname", "../all"),
+            ("endpoint.sysctls", "net.ipv4.conf.eth0.forwarding=1"),
+            ("endpoint.sysctls", "net.ipv4.conf.IFNAME.a/b=1"),
+            ("endpoint.sysctls", "net.ipv4.conf.IFNAME.forwarding"),
+        ] {
+            let given = options(name, value);
+            assert_eq!(InterfaceOptions::of(&given), InterfaceOptions::default());
+            assert!(endpoint(Some(given)).unwrap_err().message.contains(name));
         }
         assert!(endpoint(Some(options("other", "x"))).is_ok());
+    }
+
+    #[test]
+    fn reads_several_sysctls_of_an_interface() {
+        let value = "net.ipv4.conf.IFNAME.forwarding=1,net.ipv6.neigh.ifname.locktime=5";
+        let read = InterfaceOptions::of(&options("endpoint.sysctls", value)).sysctls;
+        let shown = read
+            .iter()
+            .map(|it| format!("{} {} {}", it.group, it.name, it.value));
+        assert!(shown.eq(["ipv4/conf forwarding 1", "ipv6/neigh locktime 5"]));
     }
 }

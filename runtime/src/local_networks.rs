@@ -9,6 +9,7 @@ use crate::runtime::Runtime;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::network::NetworkSpec;
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
@@ -24,7 +25,7 @@ impl Runtime {
     ) -> Option<Arc<LocalNetwork>> {
         let endpoints = settings.places(&|one, other| one == other).into_iter();
         let candidates = endpoints.filter_map(|endpoint| {
-            let name = match self.local_network(&endpoint.network) {
+            let name = match self.local_network(&endpoint.reference()) {
                 _ if endpoint.is_default_bridge() => wsw_api::standalone::DEFAULT_BRIDGE.to_owned(),
                 Some(network) if !network.spec.internal => network.name().to_owned(),
                 _ => return None,
@@ -96,8 +97,15 @@ impl Runtime {
     }
 
     /// Connects a running container to a network of the swarm.
-    pub async fn join_overlay(&self, container: ConnectedContainer, new: Attachment) -> Result<()> {
-        self.with_networks()?.join_overlay(container, new).await
+    pub async fn join_overlay(
+        &self,
+        container: ConnectedContainer,
+        new: Attachment,
+        options: InterfaceOptions,
+    ) -> Result<()> {
+        self.with_networks()?
+            .join_overlay(container, new, options)
+            .await
     }
 
     /// Disconnects a running container from a network of the swarm.

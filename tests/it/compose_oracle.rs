@@ -84,8 +84,6 @@ const DIFFERENCES: &[Difference] = &[
     differs("rare", "services.external_links", "alias", "no"),
     differs("rare", "services.mac_address", "", "no"),
     differs("rare", "services.mem_swappiness", "", "no"),
-    differs("rare", "services.networks.driver_opts", "", "no"),
-    differs("rare", "services.networks.interface_name", "", "no"),
     differs("rare", "services.networks.ipv6_address", "", "no"),
     differs("rare", "services.networks.link_local_ips", "", "no"),
     differs("rare", "services.networks.mac_address", "", "no"),

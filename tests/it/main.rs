@@ -47,6 +47,7 @@ mod deploy_files;
 mod deploy_manual;
 mod deploy_paths;
 mod differential_build;
+mod differential_defaults;
 mod differential_everyday;
 mod differential_hosts;
 mod differential_json;

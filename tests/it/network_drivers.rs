@@ -4,7 +4,7 @@
 use crate::harness::containers::{INFINITE, container_of, infinite};
 use crate::harness::{DnsServer, Net};
 use crate::harness::{Node, Root, Run, require, until};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 /// Web server whose page is its host name.
 const SERVER: &str = "hostname > /www/index.html; exec httpd -f -p 80 -h /www";
@@ -77,6 +77,15 @@ fn daemon_flags_and_dns_settings_reach_containers() {
             &bridge["Id"].as_str().unwrap()[..12]
         ),
     );
+    for flags in [
+        "--sysctl net.ipv6.conf.eth0.disable_ipv6=1",
+        "--network name=bridge,driver-opt=com.docker.network.endpoint.sysctls=net.ipv6.conf.IFNAME.disable_ipv6=1",
+    ] {
+        let hosts = node
+            .line(&format!("run --rm {flags} {INFINITE} cat /etc/hosts"))
+            .ok();
+        assert!(!hosts.contains("fd00:5:"), "{hosts}");
+    }
     let settings = "busybox ip a; busybox ip r; busybox ip -6 r; cat /etc/resolv.conf";
     assert_has(
         &shell(&node, "plain", settings).ok(),
@@ -133,9 +142,26 @@ fn ipv6_addresses_are_independent_of_ipv4() {
     let net = Net::of(2);
     let mut node = start(&net, "");
     node.line("network create --ipv6 --ipv4=false --subnet fd00:6::/64 --ip-range fd00:6::100/120 --gateway fd00:6::fe six").ok();
-    serve(&node, "web", "--network six");
+    serve(&node, "web", "--network six -p 80:80");
+    let published = SocketAddr::from((net.hosts[0].v6, 80)).to_string();
+    assert_eq!(from_lan(&net, &published), "web\n");
+    until("the kernel's rule", || {
+        let listed = net.hosts[0]
+            .enter()
+            .args(["nft", "list ruleset"])
+            .output()
+            .unwrap();
+        let rules = String::from_utf8_lossy(&listed.stdout).into_owned();
+        rules
+            .contains("[fd00:6::100]:80")
+            .then_some(())
+            .ok_or(rules)
+    });
     node.kill();
+    assert_eq!(from_lan(&net, &published), "web\n");
     node.restart();
+    let published = SocketAddr::from((net.hosts[0].v4, 80)).to_string();
+    assert_eq!(from_lan(&net, &published), "web\n");
     serve(&node, "db", "--network six --ip6 fd00:6::5");
     wait_page(&node, "web", "db", "db");
     let script = "busybox ip a s eth0; busybox ip -6 r; cat /etc/hosts; busybox nslookup db.; busybox nslookup fd00:6::5";
@@ -158,13 +184,9 @@ fn ipv6_addresses_are_independent_of_ipv4() {
         ["IPAddress", "GlobalIPv6Address", "IPv6Gateway"].map(|field| &shown[field]),
         ["", "fd00:6::5", "fd00:6::fe"]
     );
-    for (flags, error) in [
-        ("--ip6 fd00:6::100", "already in use"),
-        ("-p 80:80", "PortBindings"),
-    ] {
-        let refused = node.line(&format!("run --rm --network six {flags} {INFINITE} true"));
-        assert_has(&refused.err, &[error]);
-    }
+    let flags = "--network six --ip6 fd00:6::100";
+    let refused = node.line(&format!("run --rm {flags} {INFINITE} true"));
+    assert_has(&refused.err, &["already in use"]);
     let refused = node.line("network create --ipv6 --subnet fd00:6::/80 other");
     assert_has(&refused.err, &["Pool overlaps"]);
 

@@ -1,7 +1,10 @@
 //! Standalone containers in attachable networks of the swarm, on two nodes. Requires root.
 
+use crate::harness::containers::container_of;
 use crate::harness::overlay::{Container, SERVER, create_server, tun};
 use crate::harness::{Cluster, Net, Node, Root, require, until};
+
+const NAMED: &str = "com.docker.network.endpoint.ifname=mesh";
 
 /// Starts a standalone web server.
 #[track_caller]
@@ -36,7 +39,7 @@ fn standalone_containers_join_networks_of_the_swarm() {
     create_server(
         manager,
         "web",
-        "--network open --constraint node.role==manager",
+        &format!("--network name=open,driver-opt={NAMED} --constraint node.role==manager"),
     );
     let refused = worker.line("run --rm --network closed eon01/infinite true");
     let refused = refused.failed();
@@ -52,7 +55,16 @@ fn standalone_containers_join_networks_of_the_swarm() {
     let web = Container::only(manager, "web");
     assert_eq!(db.address(manager, "open"), "10.77.0.99");
     let cache = serve(manager, "cache", "--hostname cache");
-    manager.line("network connect --alias fast open cache").ok();
+    manager
+        .line(&format!(
+            "network connect --alias fast --driver-opt {NAMED} open cache"
+        ))
+        .ok();
+    for name in [&container_of(manager, "web"), "cache"] {
+        manager
+            .line(&format!("exec {name} ls /sys/class/net/mesh"))
+            .ok();
+    }
     let reached = [
         (&db, "web"),
         (&db, "tasks.web"),

@@ -21,6 +21,7 @@ impl Target {
             return false;
         };
         client.is_ipv4()
+            && self.address.is_ipv4()
             && !client.is_loopback()
             && !subnets.iter().any(|subnet| subnet.contains(client))
     }

@@ -26,6 +26,23 @@ impl Endpoint {
         }
     }
 
+    /// Returns the text by which the network is found, and no later one of its name.
+    pub fn reference(&self) -> String {
+        let id = self.network_id.map(|id| id.to_string());
+        id.unwrap_or_else(|| self.network.clone())
+    }
+
+    /// Returns the text of the error for a network that does not exist.
+    pub fn missing(&self) -> String {
+        let network = &self.network;
+        match self.network_id {
+            None => format!("network {network} not found"),
+            Some(id) => format!(
+                "network {id} not found: the container's network {network} was removed; connect it to a new one with docker network connect"
+            ),
+        }
+    }
+
     /// Returns true for the node's own bridge, which has no DNS server.
     pub fn is_default_bridge(&self) -> bool {
         [DEFAULT_BRIDGE, DEFAULT].contains(&self.network.as_str())

@@ -13,6 +13,7 @@ mod macvlan;
 mod mounts;
 pub mod names;
 mod options;
+mod references;
 pub mod restart;
 pub mod state;
 
@@ -25,6 +26,7 @@ pub use mounts::{
 };
 
 pub use options::{device_rules, security_option};
+pub use references::bound;
 
 use crate::exec::Size;
 use crate::id::{NetworkId, TaskId};
@@ -120,7 +122,7 @@ pub enum NetworkMode {
     Bridge,
     Host,
     None,
-    /// The network namespace of another container, by its id.
+    /// The network namespace of another container, by its id, or by its name until it exists.
     Container(String),
     /// The networks of `endpoints`, by name or id as the user gave it.
     Named(String),
@@ -138,11 +140,15 @@ pub struct Endpoint {
     pub ipv6: Option<Ipv6Addr>,
     /// Requested hardware address.
     pub mac: Option<[u8; 6]>,
-    /// Containers that this one reaches by another name: container and alias.
+    /// Containers that this one reaches by another name: container and alias. On the default bridge the
+    /// container is named by its id.
     pub links: Vec<(String, String)>,
     pub options: BTreeMap<String, String>,
     /// The network with the highest number has the default route.
     pub gateway_priority: i64,
+    /// Network that the container has joined; none until it has run in it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network_id: Option<NetworkId>,
 }
 
 /// Port inside of a container.

@@ -150,7 +150,9 @@ impl ContainerStore for DaemonBackend {
         // Before that, a running container would only get other settings.
         self.node.standalones.adopted().await;
         let task = self.task(container).ok_or_else(|| gone(container))?;
-        local_networks::connect(&self.node, &task, endpoint).await
+        local_networks::connect(&self.node, &task, endpoint).await?;
+        self.node.standalones.bind_connected(container).await;
+        Ok(())
     }
 
     async fn network_disconnect(

@@ -23,6 +23,7 @@ use wsw_api::control::Answer;
 use wsw_api::entry::Outcome;
 use wsw_api::event::Action;
 use wsw_api::network::NetworkAddress;
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::{
     Attachment, ContainerRequest, MAX_CONTAINER_FRAME, MAX_RELEASED, NetworkRow, WantedAttachment,
 };
@@ -83,7 +84,7 @@ impl SwarmNetworks for SwarmLink {
 
 /// Returns true for a text that names neither the default bridge nor a network of this node.
 fn is_of_swarm(node: &Node, endpoint: &Endpoint) -> bool {
-    !endpoint.is_default_bridge() && node.runtime.local_network(&endpoint.network).is_none()
+    !endpoint.is_default_bridge() && node.runtime.local_network(&endpoint.reference()).is_none()
 }
 
 /// Returns the container's networks that are not of this node.
@@ -115,7 +116,7 @@ async fn attach_all(node: &Node, container: &Standalone) -> Result<Vec<Attachmen
 async fn attach(node: &Node, container: &Standalone, endpoint: &Endpoint) -> Result<Attachment> {
     check(endpoint)?;
     let wanted = WantedAttachment {
-        network: endpoint.network.clone(),
+        network: endpoint.reference(),
         container: container.id,
         names: names(container, endpoint),
         address: endpoint.ipv4,
@@ -133,16 +134,20 @@ async fn attach(node: &Node, container: &Standalone, endpoint: &Endpoint) -> Res
             Err(error) if error.is_retryable() && Instant::now() < until => {
                 tokio::time::sleep(RETRY_DELAY).await;
             }
-            Err(error) => return Err(refused(&endpoint.network, error)),
+            Err(error) => return Err(refused(endpoint, error)),
         }
     };
     arrival(node, container.id, &own).await
 }
 
 /// Returns moby's error text for a refused attachment.
-fn refused(network: &str, error: Error) -> Error {
+fn refused(endpoint: &Endpoint, error: Error) -> Error {
+    let network = &endpoint.network;
     if error.class == Class::NotFound {
-        return error;
+        return match endpoint.network_id {
+            Some(_) => Error::not_found(endpoint.missing()),
+            None => error,
+        };
     }
     Error {
         message: format!("Could not attach to network {network}: {}", error.message),
@@ -402,7 +407,11 @@ async fn join(node: &Node, task: &LocalTask, endpoint: &Endpoint) -> Result<()> 
     };
     let attachment = attach(node, &record, endpoint).await?;
     let network = Arc::clone(&attachment.network);
-    let joined = node.runtime.join_overlay(connected(task), attachment);
+    let joined = node.runtime.join_overlay(
+        connected(task),
+        attachment,
+        InterfaceOptions::of(&endpoint.options),
+    );
     joined.await?;
     emit(node, Action::Connect, &network, task.id);
     Ok(())

@@ -15,7 +15,9 @@ use wsw_api::runtime::{Error, Result};
 /// The node's DNS servers.
 const RESOLV: &str = "/etc/resolv.conf";
 /// Beginning of `hosts` in a container with a network namespace of its own.
-const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
+const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n";
+/// Lines that follow unless it has turned IPv6 off.
+const IPV6_HOSTS: &str = "::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\nff00::0\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
 /// Upstream DNS servers of systemd-resolved, whose own address a container cannot reach.
 const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 /// Address of systemd-resolved.
@@ -31,6 +33,8 @@ pub struct Addresses {
     pub own: Option<Vec<String>>,
     /// Address that `host-gateway` stands for.
     pub gateway: Option<IpAddr>,
+    /// The container has the address `::1`.
+    pub has_ipv6: bool,
 }
 
 /// Writes the three files into the bundle. `is_attached`: the container asks the DNS server.
@@ -85,6 +89,7 @@ pub fn own_line(address: IpAddr, hostname: &str, domain: &str) -> String {
 fn hosts(addresses: &Addresses, asked: &[String]) -> Result<String> {
     let mut text = match addresses.own.is_none().then(|| std::fs::read("/etc/hosts")) {
         Some(Ok(bytes)) => String::from_utf8_lossy(&bytes).into_owned(),
+        _ if addresses.has_ipv6 => [DEFAULT_HOSTS, IPV6_HOSTS].concat(),
         _ => DEFAULT_HOSTS.to_owned(),
     };
     if !asked.is_empty() && !text.ends_with('\n') {
@@ -305,6 +310,7 @@ mod tests {
         let addresses = Addresses {
             own: Some(vec![own_line([10, 1, 0, 2].into(), "web", "")]),
             gateway: Some(IpAddr::from([10, 1, 0, 1])),
+            has_ipv6: true,
         };
         let text = hosts(&addresses, &asked).unwrap();
         assert!(
@@ -315,6 +321,7 @@ mod tests {
             &Addresses {
                 own: None,
                 gateway: None,
+                has_ipv6: true,
             },
             &asked,
         )

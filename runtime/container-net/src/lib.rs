@@ -3,6 +3,7 @@
 //! ```text
 //! services, ports   published connections: through the net shim, or by DNAT
 //! network           the network namespace of each container
+//! container_end     the name and kernel parameters of an interface in it
 //! local             networks of this node: the default bridge, other bridges, macvlan
 //! overlay           networks of the swarm, and DNS for all networks
 //! net_shim          the process that carries packets and connections
@@ -14,6 +15,7 @@
 //! Invariant: interfaces, rules and the net shim outlive the daemon, and the next one adopts them.
 //! Never: starts or stops a container.
 
+mod container_end;
 pub mod etc_files;
 pub mod fence;
 mod firewall;

@@ -5,19 +5,20 @@
 //! A container in overlay networks has their interfaces first (`eth0`, …), and the one on the default
 //! bridge last; none on the bridge if all its networks are internal.
 
+use crate::container_end;
 use crate::firewall::Firewall;
 use crate::kernel::namespace;
 use crate::kernel::netlink::Socket;
 use crate::local::{BridgeMember, DefaultBridge, failed};
 use crate::overlay::{Attachments, Router};
 use crate::pools::Pool;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::TaskId;
-use wsw_api::network::NetworkDefaults;
+use wsw_api::network::{Ipv6Interface, NetworkDefaults};
 use wsw_api::runtime::Result;
 use wsw_api::standalone::Endpoint;
 use wsw_archive::files;
@@ -59,13 +60,34 @@ impl Network {
         self.namespaces.join(task.to_string())
     }
 
-    /// Connects an existing container to the default bridge, as `eth<position>`. Blocking.
+    /// Connects an existing container to the default bridge. Blocking.
     pub fn join(&self, task: TaskId, position: u32, endpoint: &Endpoint) -> Result<BridgeMember> {
         let path = self.namespace(task);
         let inside = namespace::enter(&path, Socket::open)
             .map_err(|e| failed("enter the network of a container", &e))?;
         self.bridge
             .connect(task, &inside, &path, position, endpoint)
+    }
+
+    /// Turns IPv6 off in a container that is about to start, as far as its sysctls ask for that. Returns
+    /// none if they say nothing about it, and otherwise whether it still has the address `::1`. Blocking.
+    pub fn switch_ipv6(
+        &self,
+        task: TaskId,
+        sysctls: &BTreeMap<String, String>,
+    ) -> Result<Option<bool>> {
+        let path = self.namespace(task);
+        let has_switched = container_end::switch_ipv6(&path, sysctls)
+            .map_err(|e| failed("turn IPv6 off in a container", &e))?;
+        Ok(has_switched
+            .then(|| container_end::ipv6_addresses(&path).contains(&Ipv6Addr::LOCALHOST)))
+    }
+
+    /// Returns the IPv6 address of a container on the default bridge, unless it has turned IPv6 off.
+    pub fn bridge_ipv6(&self, task: TaskId) -> Option<Ipv6Interface> {
+        let assigned = self.bridge.ipv6_of(task)?;
+        let present = container_end::ipv6_addresses(&self.namespace(task));
+        present.contains(&assigned.address).then_some(assigned)
     }
 
     /// Creates a task's namespace with its interfaces, and assigns an address on the bridge if it reaches
@@ -85,7 +107,11 @@ impl Network {
         if !reaches_outside {
             return Ok((None, path));
         }
-        let (position, endpoint) = (networks.len() as u32, Endpoint::default());
+        let endpoint = Endpoint {
+            options: networks.options.get(&None).cloned().unwrap_or_default(),
+            ..Endpoint::default()
+        };
+        let position = networks.len() as u32;
         let member = self
             .bridge
             .connect(task, &inside, &path, position, &endpoint)?;

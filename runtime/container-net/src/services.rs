@@ -171,12 +171,13 @@ impl Services {
 
     fn admit(&self, mut target: Target) {
         target.subnets = self.ports.subnets(&target);
+        let ipv6_only = self.ports.ipv6_only(&target);
         let (service, task) = (target.service, target.task);
         let mut state = self.lock();
         if state.target((service, task)) == Some(&target) {
             return;
         }
-        self.ports.put(&target);
+        self.ports.put(ipv6_only.as_ref().unwrap_or(&target));
         let entry = Entry {
             target,
             flows: AtomicUsize::new(0),

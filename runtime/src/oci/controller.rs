@@ -380,7 +380,7 @@ impl Interactive for Container {
         let mut networks = oci.router.attachments(self.task);
         networks.extend(oci.local.attachments(self.task));
         let mut ipv6 = oci.local.ipv6_interfaces(self.task);
-        ipv6.extend(oci.network.bridge.ipv6_of(self.task).map(|six| (None, six)));
+        ipv6.extend(oci.network.bridge_ipv6(self.task).map(|six| (None, six)));
         Some(Sandbox {
             ipv6,
             bridge,

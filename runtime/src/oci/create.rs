@@ -198,6 +198,7 @@ fn make(
     }
     let mut wanted = Attachments::new(&request.networks, &container.confinement.dns);
     wanted.own = OwnDns::new(&container.confinement.dns, &standalone::links(request));
+    wanted.options = standalone::endpoint_options(request);
     let reaches_outside = !wanted.is_internal();
     // Without overlay networks on this node the container has the node's network alone, or none.
     let overlay = if oci.router.missing().is_none() && !request.spec.host_network {

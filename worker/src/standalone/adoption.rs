@@ -89,7 +89,7 @@ impl Shared {
         others
     }
 
-    fn all(&self) -> Vec<Arc<Container>> {
+    pub(super) fn all(&self) -> Vec<Arc<Container>> {
         self.registry().containers.values().cloned().collect()
     }
 

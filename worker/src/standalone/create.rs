@@ -23,7 +23,7 @@ impl Standalones {
     pub async fn create(
         &self,
         name: Option<String>,
-        settings: Settings,
+        mut settings: Settings,
         image: String,
     ) -> Result<TaskId> {
         if settings.auto_remove && settings.restart != RestartPolicy::No {
@@ -33,6 +33,7 @@ impl Standalones {
         }
         let shared = Arc::clone(&self.0);
         shared.ready().await;
+        shared.bind_new(&mut settings)?;
         let id = TaskId::from_bytes(rand::random());
         let name = shared.reserve(id, name.as_deref())?;
         let record = Standalone {

@@ -11,8 +11,8 @@
 //! Never: sends a signal (`stop` does).
 
 use super::Shared;
-use super::attach;
 use super::container::{Container, Ending, State};
+use super::{attach, references};
 use crate::call_limits::pause;
 use crate::clock;
 use crate::health::HealthChecker;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use wsw_api::event::What;
-use wsw_api::overlay::Attachment;
+use wsw_api::overlay::{Attachment, NetworkRow};
 use wsw_api::standalone::restart::Pauses;
 use wsw_api::standalone::state::Activity;
 use wsw_api::standalone::{LastRun, Standalone};
@@ -121,6 +121,7 @@ pub async fn adopt(
         .board
         .controllers
         .put(container.id, controller.clone());
+    shared.bind_joined(container, &*controller).await;
     // Nobody waits for its first byte any more.
     drop(container.clients.open());
     if let Err(error) = shared.open_ports(&container.record()).await {
@@ -155,12 +156,19 @@ impl Driver {
     /// Starts one run.
     async fn start(&self) -> Result<Arc<dyn Controller>, Failure> {
         let (shared, id) = (&self.shared, self.container.id);
+        if let Err(failure) = shared.bind_for_start(&self.container).await {
+            // There is no run yet whose release does this.
+            self.container.clients.close();
+            return Err(failure);
+        }
         let record = self.container.record();
         let mut request = shared.request(&record);
         request.networks = self.attach(&record).await?;
+        let of_swarm = request.networks.iter().map(|own| Arc::clone(&own.network));
+        let of_swarm = of_swarm.collect();
         let controller = shared.executor.controller(request);
         shared.board.controllers.put(id, Arc::clone(&controller));
-        match self.begin(&*controller).await {
+        match self.begin(&*controller, of_swarm).await {
             Ok(()) => Ok(controller),
             Err(failure) => {
                 self.release(&*controller).await;
@@ -183,7 +191,12 @@ impl Driver {
         attached
     }
 
-    async fn begin(&self, controller: &dyn Controller) -> Result<(), Failure> {
+    /// `networks` are those of the swarm, in which a Wasm task has no interfaces.
+    async fn begin(
+        &self,
+        controller: &dyn Controller,
+        mut networks: Vec<Arc<NetworkRow>>,
+    ) -> Result<(), Failure> {
         self.attempt(controller, Step::Prepare).await?;
         self.shared.open_ports(&self.container.record()).await?;
         let mut clients = self.container.clients.open();
@@ -200,7 +213,8 @@ impl Driver {
             self.container.save(&self.shared.directory).await;
         }
         let started = started?;
-        self.record_start(started);
+        networks.extend(references::networks_of(controller));
+        self.record_start(started, &networks);
         controller.serve();
         if let Err(error) = attach::connect(controller, &mut clients).await {
             tracing::warn!(container = %self.container.id, %error, "cannot attach a client that waited for the start");
@@ -248,13 +262,14 @@ impl Driver {
         }
     }
 
-    fn record_start(&self, started: ProcessStart) {
+    fn record_start(&self, started: ProcessStart, networks: &[Arc<NetworkRow>]) {
         let (container, board) = (&self.container, &self.shared.board);
         container.change(board, |state| {
             Arc::make_mut(&mut state.record).last_run = Some(LastRun {
                 started: Some(started.at),
                 ..LastRun::default()
             });
+            references::bind_networks(state, networks);
             state.pid = Some(started.pid);
             state.activity = Activity::Running;
         });

@@ -3,6 +3,7 @@
 //! ```text
 //! Standalones ─┬─ create, settings      names, records, changed settings
 //!   (handle)   ├─ driver ×running ────► runtime (Executor, Controller)
+//!              ├─ references             other containers and networks, by their ids
 //!              ├─ stop                   signals, removal
 //!              ├─ attach                 clients that come before the start
 //!              ├─ adoption               what a previous daemon process left running
@@ -25,6 +26,7 @@ mod create;
 mod driver;
 mod networks;
 mod operations;
+mod references;
 mod settings;
 mod stop;
 pub mod store;
@@ -139,7 +141,7 @@ impl Standalones {
         for record in loaded.containers {
             registry.insert(Container::new(record, &board));
         }
-        Ok(Self(Arc::new(Shared {
+        let shared = Arc::new(Shared {
             executor,
             readers: Arc::new(readers.with_round(crate::memory::budget().log_round)),
             board,
@@ -156,7 +158,10 @@ impl Standalones {
             closing: CancellationToken::new(),
             ports: OnceLock::new(),
             swarm: OnceLock::new(),
-        })))
+        });
+        let stored = Arc::clone(&shared);
+        tokio::task::spawn_blocking(move || stored.bind_stored()).await?;
+        Ok(Self(shared))
     }
 
     /// Stops these containers together, because the machine powers off.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use wsw_api::standalone::state::{ContainerState, WaitFor};
 use wsw_api::standalone::{
-    HostOptions, ImageMount, PortBinding, ResourceUpdate, RestartPolicy, Settings,
+    Endpoint, HostOptions, ImageMount, PortBinding, ResourceUpdate, RestartPolicy, Settings,
 };
 use wsw_api::{Class, LocalTask, ServiceId, TaskId};
 use wsw_runtime::Error;
@@ -407,6 +407,33 @@ async fn repeats_failed_writes_of_a_record() {
         // The clock of the test jumps to the next attempt.
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
+}
+
+#[tokio::test]
+async fn links_of_earlier_versions_are_bound_when_they_are_read() {
+    let (root, script) = (tempfile::tempdir().unwrap(), Script::new());
+    let containers = open(root.path(), &script).await;
+    let endpoint = Endpoint {
+        links: vec![("db".into(), "store".into())],
+        ..Endpoint::on("bridge")
+    };
+    let settings = Settings {
+        endpoints: vec![endpoint],
+        ..Settings::default()
+    };
+    // Without its target the link keeps the name, as in those records.
+    let web = create(&containers, "web", settings).await;
+    let db = create(&containers, "db", Settings::default()).await;
+    containers.close();
+
+    let containers = open(root.path(), &script).await;
+    containers.rename(db, "kept").await.unwrap();
+    create(&containers, "db", Settings::default()).await;
+    containers.close();
+
+    let containers = open(root.path(), &script).await;
+    let refused = containers.start(web).await.unwrap_err().message;
+    assert!(refused.ends_with("/kept AS /web/store"), "{refused}");
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use wsw_api::{
     host_labels::SERVICE,
     labels::{NETWORK_MODE, NETWORK_PREFIX, VIP},
+    network_options::INTERFACE_NAME,
     overlay::{DEFAULT_MTU, FRAME_OVERHEAD},
 };
 use wsw_engine_types::network::NetworkCreate;
@@ -26,9 +27,7 @@ const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
 const LEAST_MTU: u16 = 1_280;
 /// Keys of a service's place in a network that are left out.
 const WITHOUT_EFFECT: &[&str] = &[
-    "driver_opts/com.docker.network.endpoint.sysctls",
     "gw_priority",
-    "interface_name",
     "ipv6_address",
     "link_local_ips",
     "mac_address",
@@ -202,6 +201,14 @@ impl Translation<'_> {
             let mut moved = Moved::new(format!("{}.networks.{network}", service.field), attachment);
             self.without_effect(&mut moved, WITHOUT_EFFECT);
             moved.keep(&["driver_opts"]);
+            if let Some(name) = moved.take_text("interface_name") {
+                let mut options = moved.to["driver_opts"]
+                    .as_object()
+                    .cloned()
+                    .unwrap_or_default();
+                options.insert(INTERFACE_NAME.into(), name.into());
+                moved.to["driver_opts"] = options.into();
+            }
             addresses.extend(moved.take_text("ipv4_address"));
             let own = take(&mut moved.from, "aliases");
             let aliases: BTreeSet<&str> = texts(&own)

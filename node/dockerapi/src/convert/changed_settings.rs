@@ -41,7 +41,7 @@ mod tests {
         renamed.networks.push(NetworkAttachment {
             network: wsw_api::NetworkId::default(),
             aliases: Vec::new(),
-            options: [("com.docker.network.endpoint.ifname".into(), "lan".into())].into(),
+            options: [("com.docker.network.endpoint.ifname".into(), "lo".into())].into(),
             on_node: None,
         });
         for (task, field) in [(nameless, "Env[0]"), (renamed, "endpoint.ifname")] {

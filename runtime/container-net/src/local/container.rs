@@ -4,7 +4,8 @@
 //! Invariants: a record exists while a container has such an endpoint; the files of a running container
 //! are changed in place, because they are mounted, and lines that the container wrote itself stay.
 
-use crate::etc_files;
+use crate::kernel::container_interface;
+use crate::{container_end, etc_files};
 use serde::{Deserialize, Serialize};
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -14,7 +15,7 @@ use std::path::Path;
 use wsw_api::confine::Dns;
 use wsw_api::network::Ipv6Interface;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::standalone::{ContainerPort, LocalNetwork};
+use wsw_api::standalone::{ContainerPort, LocalNetwork, bound};
 use wsw_api::{NetworkId, TaskId};
 use wsw_archive::files;
 
@@ -55,8 +56,6 @@ pub struct ContainerRecord {
     pub is_standalone: bool,
     /// It has a DNS server already, for its overlay networks.
     pub has_overlay: bool,
-    /// A sysctl turns IPv6 off in it, so it gets no such addresses.
-    pub lacks_ipv6: bool,
     /// Its macvlan networks of the swarm, which exist on this node only while they have containers.
     pub of_swarm: Vec<LocalNetwork>,
 }
@@ -65,8 +64,11 @@ pub struct ContainerRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     pub network: NetworkId,
-    /// Number of the interface in the container: `eth<position>`.
+    /// Number of the endpoint among those of the container.
     pub position: u32,
+    /// Name of the interface in the container. Earlier versions left it out: see [`ContainerRecord::read`].
+    #[serde(default)]
+    pub interface: String,
     pub address: Ipv4Addr,
     /// Earlier versions left out an address that follows from the IPv4 address.
     #[serde(default)]
@@ -81,9 +83,11 @@ pub struct Member {
 }
 
 /// Endpoint in the node's default bridge.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BridgeMember {
     pub position: u32,
+    #[serde(default)]
+    pub interface: String,
     pub address: Ipv4Addr,
     pub gateway: Ipv4Addr,
     #[serde(default)]
@@ -101,7 +105,18 @@ impl ContainerRecord {
     /// Reads the record of a container; none if it has no such endpoint.
     pub fn read(bundle: &Path) -> Option<Self> {
         let bytes = files::read_bounded(&bundle.join(RECORD), MAX_FILE).ok()?;
-        serde_json::from_slice(&bytes).ok()
+        let mut record: Self = serde_json::from_slice(&bytes).ok()?;
+        // Earlier versions named each interface by its position.
+        let members = record.members.iter_mut();
+        let members = members.map(|own| (own.position, &mut own.interface));
+        let bridge = record
+            .bridge
+            .as_mut()
+            .map(|own| (own.position, &mut own.interface));
+        for (position, name) in members.chain(bridge).filter(|(_, name)| name.is_empty()) {
+            *name = container_interface(position as usize);
+        }
+        Some(record)
     }
 
     pub fn write(&self, bundle: &Path) -> Result<()> {
@@ -129,6 +144,9 @@ impl ContainerRecord {
 
     /// Returns true for a container that this text names: its name, or the beginning of its id.
     pub fn is(&self, task: TaskId, text: &str) -> bool {
+        if let Some(id) = bound(text) {
+            return id == task;
+        }
         let digits = hex::encode(task.as_bytes());
         // The second half of the id follows from the first one.
         let start = text.get(..digits.len()).unwrap_or(text);
@@ -136,9 +154,31 @@ impl ContainerRecord {
             || (start.len() >= 12 && digits.starts_with(start))
     }
 
+    /// Returns the lowest position that no endpoint has.
+    pub(super) fn free_position(&self) -> Option<u32> {
+        let taken = self.members.iter().map(|member| member.position);
+        let taken = taken.chain(self.bridge.as_ref().map(|member| member.position));
+        (0..container_end::MAX_INTERFACES).find(|free| taken.clone().all(|own| own != *free))
+    }
+
+    /// Forgets the IPv6 addresses that the container does not have, because it has turned IPv6 off.
+    /// Blocking.
+    pub(super) fn observe_ipv6(&mut self, namespace: &Path) {
+        if !self.addresses().iter().any(IpAddr::is_ipv6) {
+            return;
+        }
+        let present = container_end::ipv6_addresses(namespace);
+        for member in &mut self.members {
+            member.ipv6.take_if(|address| !present.contains(address));
+        }
+        if let Some(member) = &mut self.bridge {
+            member.ipv6.take_if(|six| !present.contains(&six.address));
+        }
+    }
+
     /// Addresses in the order of the container's interfaces.
     pub fn addresses(&self) -> Vec<IpAddr> {
-        let bridge = self.bridge.map(|member| {
+        let bridge = self.bridge.as_ref().map(|member| {
             (
                 member.position,
                 member.address,
@@ -219,6 +259,7 @@ mod tests {
         let member = |position, last| Member {
             network: NetworkId::from_bytes([1; 16]),
             position,
+            interface: "lan".into(),
             address: Ipv4Addr::new(172, 18, 0, last),
             ipv6: None,
             is_macvlan: false,
@@ -232,6 +273,7 @@ mod tests {
             members: vec![member(2, 9), member(0, 8)],
             bridge: Some(BridgeMember {
                 position: 1,
+                interface: "eth1".into(),
                 address: Ipv4Addr::new(172, 17, 0, 5),
                 gateway: Ipv4Addr::new(172, 17, 0, 1),
                 gateway_priority: 0,
@@ -291,7 +333,9 @@ mod tests {
     fn records_are_read_again() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(ContainerRecord::read(directory.path()), None);
-        joined().write(directory.path()).unwrap();
+        let mut earlier = joined();
+        earlier.bridge.as_mut().unwrap().interface.clear();
+        earlier.write(directory.path()).unwrap();
         assert_eq!(ContainerRecord::read(directory.path()), Some(joined()));
     }
 }

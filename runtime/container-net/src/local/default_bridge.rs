@@ -7,6 +7,7 @@
 
 use super::container::{BridgeMember, Member};
 use super::{failed, interfaces, plan, rules};
+use crate::container_end;
 use crate::firewall::{self, Firewall, Owner};
 use crate::kernel::netlink::Socket;
 use crate::pools::{self, PREFIX, Pool};
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 use wsw_api::network::{
     BRIDGE, Bridge, Ipam, Ipv6Interface, NetworkDefaults, NetworkScope, NetworkSpec, mac,
 };
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::MTU_OPTION;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Annotations;
@@ -170,8 +172,8 @@ impl DefaultBridge {
         Some((address, subnet.prefix(), pools::gateway(subnet)))
     }
 
-    /// IPv6 address of a container.
-    pub fn ipv6_of(&self, task: TaskId) -> Option<Ipv6Interface> {
+    /// IPv6 address that is assigned to a container.
+    pub(crate) fn ipv6_of(&self, task: TaskId) -> Option<Ipv6Interface> {
         let range = self.template.ipv6?;
         let offset = u32::from(self.address_of(task)?).checked_sub(pools::first(self.subnet()?))?;
         self.template.ipv6_interface(range.nth_v6(offset))
@@ -182,7 +184,7 @@ impl DefaultBridge {
         self.lock().taken.insert(task, address);
     }
 
-    /// Gives a container the interface `eth<position>` with its default routes. `inside` is a socket
+    /// Gives a container an interface with its default routes. `inside` is a socket
     /// in its namespace. Blocking.
     pub(crate) fn connect(
         &self,
@@ -199,9 +201,12 @@ impl DefaultBridge {
         // Without rules the container still reaches the node, and `info` has a warning.
         let _ = self.firewall.apply();
         let (network, ipv6) = (self.network(subnet), self.ipv6_of(task));
+        let options = InterfaceOptions::of(&endpoint.options);
+        let connecting = |error| failed("connect a container", &error);
         let member = Member {
             network: network.id,
             position,
+            interface: container_end::choose_name(inside, &options).map_err(connecting)?,
             address,
             ipv6: ipv6.map(|six| six.address),
             mac: endpoint.mac.unwrap_or_else(|| mac(address)),
@@ -211,15 +216,17 @@ impl DefaultBridge {
         };
         let connect = || {
             interfaces::add_pair(&network, &interface_name(task), &member, namespace)?;
-            let index = interfaces::configure(&network, &member, inside)?;
-            if let Some(six) = ipv6 {
+            container_end::set_sysctls(namespace, &member.interface, &options)?;
+            let (index, has_ipv6) = interfaces::configure(&network, &member, inside)?;
+            if let Some(six) = ipv6.filter(|_| has_ipv6) {
                 inside.put_default_route(index, six.gateway)?;
             }
             inside.put_default_route(index, network.gateway)
         };
-        connect().map_err(|e| failed("connect a container", &e))?;
+        connect().map_err(connecting)?;
         Ok(BridgeMember {
             position,
+            interface: member.interface,
             address,
             gateway: network.gateway,
             ipv6,

@@ -19,7 +19,8 @@ impl LocalNetworks {
         // Not with the new interface: its bridge needs a moment before it forwards.
         if let Ok(entry) = self.container_entry(task) {
             for member in entry.joined.members.iter().filter(|own| own.ipv6.is_some()) {
-                if let Err(error) = super::interfaces::advertise(&entry.namespace, member.position)
+                if let Err(error) =
+                    super::interfaces::advertise(&entry.namespace, &member.interface)
                 {
                     tracing::debug!(%task, %error, "cannot advertise an IPv6 address");
                 }
@@ -98,7 +99,7 @@ fn link_lines(state: &State, joined: &ContainerRecord) -> Vec<String> {
             let mut own = joined.members.iter();
             own.any(|own| own.network == member.network)
         };
-        let bridge = other.bridge.filter(|_| joined.bridge.is_some());
+        let bridge = other.bridge.as_ref().filter(|_| joined.bridge.is_some());
         let address = other
             .members
             .iter()

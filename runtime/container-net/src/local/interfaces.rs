@@ -7,9 +7,9 @@
 
 use super::container::Member;
 use super::macvlan;
-use crate::firewall;
+use crate::kernel::namespace;
 use crate::kernel::netlink::{Pair, Socket};
-use crate::kernel::{container_interface, namespace};
+use crate::{container_end, firewall};
 use std::fs::File;
 use std::io;
 use std::net::IpAddr;
@@ -18,6 +18,7 @@ use std::path::Path;
 use std::sync::Arc;
 use wsw_api::TaskId;
 use wsw_api::network::{CONFIG_ONLY, MACVLAN};
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::standalone::LocalNetwork;
 
 /// Makes the bridge or the parent of a network, or completes it.
@@ -110,18 +111,6 @@ pub(super) fn interface_names(task: TaskId, position: u32) -> [String; 2] {
     ]
 }
 
-/// Returns the lowest number of an interface (`eth0`, …) that a container does not have yet.
-pub(super) fn free_position(container: &Path) -> io::Result<u32> {
-    let links = namespace::enter(container, || Socket::open()?.links())?;
-    let is_free = |position: &u32| {
-        let name = container_interface(*position as usize);
-        links.iter().all(|link| link.name != name)
-    };
-    (0..=999)
-        .find(is_free)
-        .ok_or_else(|| io::Error::other("the container has too many interfaces"))
-}
-
 /// Gives a container an interface on the bridge of a network, without addresses.
 pub(super) fn add_pair(
     network: &LocalNetwork,
@@ -131,12 +120,11 @@ pub(super) fn add_pair(
 ) -> io::Result<()> {
     let host = Socket::open()?;
     let bridge = host.index(&network.link)?.ok_or_else(|| gone(network))?;
-    let name = container_interface(member.position as usize);
     let namespace = File::open(container)?;
     host.add_pair(&Pair {
         name: veth,
         bridge: Some(bridge),
-        inside: &name,
+        inside: &member.interface,
         namespace: namespace.as_fd(),
         mac: member.mac,
         mtu: Some(network.row().mtu),
@@ -147,11 +135,13 @@ pub(super) fn add_pair(
     Ok(())
 }
 
-/// Connects a container to a network.
+/// Connects a container to a network. `inside` is a socket in its namespace.
 pub(super) fn connect(
     network: &LocalNetwork,
     task: TaskId,
     member: &Member,
+    options: &InterfaceOptions,
+    inside: &Socket,
     container: &Path,
 ) -> io::Result<()> {
     if network.is_bridge() {
@@ -165,37 +155,40 @@ pub(super) fn connect(
     } else {
         macvlan::add(network, task, member, container)?;
     }
-    configure(network, member, &namespace::enter(container, Socket::open)?).map(drop)
+    container_end::set_sysctls(container, &member.interface, options)?;
+    configure(network, member, inside).map(drop)
 }
 
-/// Gives a container's interface its addresses and sets it up. Returns its index.
+/// Gives a container's interface its addresses and sets it up. Returns its index, and whether it has
+/// got an IPv6 address.
 pub(super) fn configure(
     network: &LocalNetwork,
     member: &Member,
     inside: &Socket,
-) -> io::Result<u32> {
-    let name = container_interface(member.position as usize);
+) -> io::Result<(u32, bool)> {
     let index = inside
-        .index(&name)?
+        .index(&member.interface)?
         .ok_or_else(|| io::Error::other("the interface did not arrive"))?;
     if network.has_ipv4() {
         inside.add_address(index, member.address, network.subnet.prefix())?;
     }
-    if let Some(six) = network.ipv6_interface(member.ipv6) {
-        inside.add_address6(index, six.address, six.prefix)?;
-    } else if network.is_bridge() {
+    let has_ipv6 = match network.ipv6_interface(member.ipv6) {
+        Some(six) => container_end::add_ipv6(inside, index, six.address, six.prefix)?,
+        None => false,
+    };
+    if !has_ipv6 && network.is_bridge() {
         // As in Docker. The bridge would copy its announcements to all other containers. This fails
         // where the interface has no IPv6 at all.
         let _ = inside.omit_link_local(index);
     }
     inside.up(index)?;
-    Ok(index)
+    Ok((index, has_ipv6))
 }
 
 /// Sends an unsolicited neighbour advertisement from a container's interface. Otherwise its peers use
 /// the MAC address of the IPv6 address's previous owner for half a minute.
-pub(super) fn advertise(container: &Path, position: u32) -> io::Result<()> {
-    let name = container_interface(position as usize);
+pub(super) fn advertise(container: &Path, interface: &str) -> io::Result<()> {
+    let name = interface.to_owned();
     namespace::enter(container, move || {
         std::fs::write(format!("/proc/sys/net/ipv6/conf/{name}/ndisc_notify"), "1")?;
         // With that setting the kernel sends one whenever the MAC address is set.
@@ -219,11 +212,11 @@ pub(super) fn disconnect(task: TaskId, member: &Member, container: &Path) -> io:
 /// Leads a container's packets for other machines to a gateway. The route disappears with its interface.
 pub(super) fn set_outbound_route(
     container: &Path,
-    position: u32,
+    interface: &str,
     gateway: IpAddr,
 ) -> io::Result<()> {
     let inside = namespace::enter(container, Socket::open)?;
-    let Some(link) = inside.index(&container_interface(position as usize))? else {
+    let Some(link) = inside.index(interface)? else {
         return Ok(());
     };
     inside.put_default_route(link, gateway)

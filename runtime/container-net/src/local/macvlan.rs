@@ -6,8 +6,8 @@
 
 use super::container::Member;
 use super::{failed, interfaces, refused};
+use crate::kernel::namespace;
 use crate::kernel::netlink::Socket;
-use crate::kernel::{container_interface, namespace};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
@@ -77,14 +77,10 @@ pub(super) fn add(
     let (parent, file) = (parent(network)?, File::open(container)?);
     Socket::open()?.add_macvlan(&name, parent, options.mode, member.mac, file.as_fd())?;
     let inside = namespace::enter(container, Socket::open)?;
-    inside.rename(
-        index(&inside, &name)?,
-        &container_interface(member.position as usize),
-    )
+    inside.rename(index(&inside, &name)?, &member.interface)
 }
 
 /// Removes a container's interface, which frees its MAC address.
 pub(super) fn remove(member: &Member, container: &Path) -> io::Result<()> {
-    namespace::enter(container, Socket::open)?
-        .remove(&container_interface(member.position as usize))
+    namespace::enter(container, Socket::open)?.remove(&member.interface)
 }

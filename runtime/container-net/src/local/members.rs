@@ -7,11 +7,15 @@
 
 use super::container::{self, BridgeMember, ContainerRecord, Member};
 use super::{ContainerEntry, LocalNetworks, failed, interfaces, refused, variables};
+use crate::container_end;
+use crate::kernel::namespace;
+use crate::kernel::netlink::Socket;
 use std::collections::BTreeMap;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::network::{CONFIG_ONLY, Ipv6Interface, ipv6_of, mac_of};
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork};
@@ -72,9 +76,10 @@ impl LocalNetworks {
             );
             for member in &mut joined.members {
                 let derived = || ipv6_of(&networks.get(&member.network)?.ipv6?, member.address);
-                member.ipv6 = member.ipv6.or_else(derived).filter(|_| !joined.lacks_ipv6);
+                member.ipv6 = member.ipv6.or_else(derived);
             }
         }
+        joined.observe_ipv6(&namespace);
         self.begin(task, joined.clone(), bundle, namespace);
         if let Some(container) = self.resolver(task) {
             self.router.adopt_local(task, container);
@@ -90,9 +95,8 @@ impl LocalNetworks {
     pub fn connect(&self, task: TaskId, endpoint: &Endpoint) -> Result<()> {
         endpoint.check().map_err(refused)?;
         let _changing = self.change();
-        let network = self.find(&endpoint.network);
-        let network = network
-            .ok_or_else(|| Error::NotThere(format!("network {} not found", endpoint.network)))?;
+        let network = self.find(&endpoint.reference());
+        let network = network.ok_or_else(|| Error::NotThere(endpoint.missing()))?;
         self.connect_to(task, &network, endpoint)
     }
 
@@ -114,11 +118,17 @@ impl LocalNetworks {
         }
         let namespace = self.container_entry(task)?.namespace;
         let position = self.free_position(task)?;
-        let member = self.add(task, network, endpoint, position)?;
-        if let Err(error) = interfaces::connect(network, task, &member, &namespace) {
+        let options = InterfaceOptions::of(&endpoint.options);
+        let connecting = |error| failed("connect a container", &error);
+        let inside = namespace::enter(&namespace, Socket::open).map_err(connecting)?;
+        let interface = container_end::choose_name(&inside, &options).map_err(connecting)?;
+        let member = self.add(task, network, endpoint, position, interface)?;
+        if let Err(error) =
+            interfaces::connect(network, task, &member, &options, &inside, &namespace)
+        {
             let _ = interfaces::disconnect(task, &member, &namespace);
             self.take_member(task, network.id);
-            return Err(failed("connect a container", &error));
+            return Err(connecting(error));
         }
         self.report(task, Some(network.id), true);
         self.joined(task, [network.id])
@@ -148,12 +158,25 @@ impl LocalNetworks {
         links: &[(String, String)],
     ) -> Result<()> {
         let _changing = self.change();
+        let is_member = bridge.is_some();
         if let Some(entry) = self.lock().containers.get_mut(&task) {
             entry.joined.bridge = bridge;
             entry.joined.links.extend_from_slice(links);
         }
-        self.report(task, None, bridge.is_some());
+        self.report(task, None, is_member);
         self.joined(task, [])
+    }
+
+    /// Withdraws the IPv6 addresses that a container has lost. Blocking.
+    pub fn follow_ipv6(&self, task: TaskId) -> Result<()> {
+        let Ok(entry) = self.container_entry(task) else {
+            return Ok(());
+        };
+        let _changing = self.change();
+        self.joined(
+            task,
+            entry.joined.members.iter().map(|member| member.network),
+        )
     }
 
     /// Frees the endpoints of a container that has exited. Returns the names of its interfaces, which
@@ -251,19 +274,27 @@ impl LocalNetworks {
         Some(self.outbound_route(task)?.address)
     }
 
+    /// The same address for a container that the node reaches over IPv6 alone.
+    pub fn published_ipv6(&self, task: TaskId) -> Option<Ipv6Addr> {
+        let ways = self.outbound_routes(task);
+        let address = ways
+            .iter()
+            .find_map(|way| way.address6.filter(|_| way.is_bridge));
+        address.filter(|_| self.outbound_route(task).is_none())
+    }
+
     /// Address of the node for a standalone container; none without a way to other machines.
     pub fn gateway(&self, task: TaskId) -> Option<Ipv4Addr> {
         Some(self.outbound_route(task)?.gateway)
     }
 
-    /// Lowest number of an interface that a running container does not have yet. Blocking.
+    /// Position for the next endpoint of a container.
     pub fn free_position(&self, task: TaskId) -> Result<u32> {
-        interfaces::free_position(&self.container_entry(task)?.namespace)
-            .map_err(|e| failed("list the interfaces of a container", &e))
+        let free = self.container_entry(task)?.joined.free_position();
+        free.ok_or_else(|| Error::Forbidden("the container is in too many networks".into()))
     }
 
-    /// Returns the environment that the container's links on the default bridge imply. As in Docker,
-    /// their targets have to run.
+    /// Returns the environment that the container's links on the default bridge imply.
     pub fn link_variables(&self, task: TaskId, links: &[(String, String)]) -> Result<Vec<String>> {
         let state = self.lock();
         let entry = state.containers.get(&task);
@@ -276,11 +307,13 @@ impl LocalNetworks {
         for (target, alias) in links {
             let mut others = state.containers.iter();
             let found = others.find(|(task, other)| other.joined.is(**task, target));
-            let linked = found.and_then(|(_, other)| Some((other, other.joined.bridge?.address)));
+            let linked =
+                found.and_then(|(_, other)| Some((other, other.joined.bridge.as_ref()?.address)));
             let Some((other, address)) = linked else {
+                let name = found.map_or(target, |(_, other)| &other.joined.name);
+                // Error text of moby.
                 return Err(Error::Invalid(format!(
-                    "Cannot link to a non running container: /{target} AS /{}/{alias}",
-                    joined.name
+                    "Cannot link to /{name}, as it does not belong to the default network"
                 )));
             };
             let ContainerRecord { exposed, env, .. } = &other.joined;
@@ -307,6 +340,7 @@ impl LocalNetworks {
         network: &LocalNetwork,
         endpoint: &Endpoint,
         position: u32,
+        interface: String,
     ) -> Result<Member> {
         let mut state = self.lock();
         let taken = state.members(network.id).map(|own| own.address).collect();
@@ -330,11 +364,11 @@ impl LocalNetworks {
             .map_err(refused)?;
         let ipv6 = network
             .choose_ipv6(endpoint.ipv6, address, &taken6)
-            .map_err(refused)?
-            .filter(|_| !entry.joined.lacks_ipv6);
+            .map_err(refused)?;
         let member = Member {
             network: network.id,
             position,
+            interface,
             address,
             ipv6,
             is_macvlan: !network.is_bridge(),
@@ -361,7 +395,12 @@ impl LocalNetworks {
 
     /// Completes a change of a container's endpoints.
     fn joined(&self, task: TaskId, networks: impl IntoIterator<Item = NetworkId>) -> Result<()> {
-        let entry = self.container_entry(task)?;
+        let mut entry = self.container_entry(task)?;
+        entry.joined.observe_ipv6(&entry.namespace);
+        if let Some(known) = self.lock().containers.get_mut(&task) {
+            known.joined.members.clone_from(&entry.joined.members);
+            known.joined.bridge.clone_from(&entry.joined.bridge);
+        }
         entry.joined.write(&entry.bundle)?;
         self.set_routes(task, &entry.namespace, entry.joined.is_standalone)?;
         self.follow_ports();

@@ -10,13 +10,14 @@ use wsw_api::standalone::DEFAULT_BRIDGE;
 
 /// Interface that leads a container's packets to other machines.
 pub(super) struct OutboundRoute {
-    position: u32,
+    interface: String,
     /// Address and gateway are unspecified without IPv4.
     pub address: Ipv4Addr,
     pub gateway: Ipv4Addr,
+    pub address6: Option<Ipv6Addr>,
     gateway6: Option<Ipv6Addr>,
     /// The node is the gateway.
-    is_bridge: bool,
+    pub is_bridge: bool,
 }
 
 impl LocalNetworks {
@@ -29,20 +30,22 @@ impl LocalNetworks {
         let members = entry.joined.members.iter().filter_map(|member| {
             let network = state.networks.get(&member.network)?;
             let way = OutboundRoute {
-                position: member.position,
+                interface: member.interface.clone(),
                 address: member.address,
                 gateway: network.gateway,
-                gateway6: network.ipv6_gateway(),
+                address6: member.ipv6,
+                gateway6: member.ipv6.and(network.ipv6_gateway()),
                 is_bridge: network.is_bridge(),
             };
             let order = (Reverse(member.gateway_priority), network.name());
             (!network.spec.internal).then_some((order, way))
         });
-        let bridge = entry.joined.bridge.map(|member| {
+        let bridge = entry.joined.bridge.as_ref().map(|member| {
             let way = OutboundRoute {
-                position: member.position,
+                interface: member.interface.clone(),
                 address: member.address,
                 gateway: member.gateway,
+                address6: member.ipv6.map(|six| six.address),
                 gateway6: member.ipv6.map(|six| six.gateway),
                 is_bridge: true,
             };
@@ -59,12 +62,6 @@ impl LocalNetworks {
         ways.find(|way| way.is_bridge && !way.address.is_unspecified())
     }
 
-    /// Returns true if the node reaches the container, but only over IPv6.
-    pub fn is_ipv6_only(&self, task: TaskId) -> bool {
-        self.outbound_route(task).is_none()
-            && self.outbound_routes(task).iter().any(|way| way.is_bridge)
-    }
-
     /// Sets the default route for IPv6 and, `with_ipv4`, that for IPv4. Blocking.
     pub(super) fn set_routes(&self, task: TaskId, namespace: &Path, with_ipv4: bool) -> Result<()> {
         let ways = self.outbound_routes(task);
@@ -72,15 +69,15 @@ impl LocalNetworks {
             .iter()
             .find(|way| with_ipv4 && !way.gateway.is_unspecified())
         {
-            interfaces::set_outbound_route(namespace, way.position, way.gateway.into())
+            interfaces::set_outbound_route(namespace, &way.interface, way.gateway.into())
                 .map_err(|e| failed("set the default route of a container", &e))?;
         }
         let six = ways
             .iter()
-            .find_map(|way| Some((way.position, way.gateway6?)));
-        if let Some((position, gateway)) = six
+            .find_map(|way| Some((&way.interface, way.gateway6?)));
+        if let Some((interface, gateway)) = six
             && let Err(error) =
-                interfaces::set_outbound_route(namespace, position, IpAddr::V6(gateway))
+                interfaces::set_outbound_route(namespace, interface, IpAddr::V6(gateway))
         {
             // A running container may have turned IPv6 off.
             tracing::warn!(%task, %error, "cannot set the IPv6 default route of a container");

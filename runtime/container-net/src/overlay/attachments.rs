@@ -3,6 +3,7 @@
 use super::namespace;
 use crate::etc_files;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use wsw_api::NetworkId;
@@ -23,6 +24,10 @@ pub struct Attachments {
     /// DNS servers for all names that the networks do not have; none if nothing is forwarded.
     pub servers: Vec<IpAddr>,
     pub own: OwnDns,
+    /// Options of the endpoints by network, and those on the default bridge under none. They apply when
+    /// the container starts.
+    #[serde(skip)]
+    pub options: BTreeMap<Option<NetworkId>, BTreeMap<String, String>>,
 }
 
 /// Interface of a container to a network.

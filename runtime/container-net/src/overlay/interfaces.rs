@@ -7,8 +7,9 @@
 
 use super::attachments::{Attachments, NetworkInterface};
 use super::namespace::{TUN, set};
+use crate::container_end;
+use crate::kernel::namespace;
 use crate::kernel::netlink::{Pair, Route, Socket, Way};
-use crate::kernel::{container_interface, namespace};
 use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -16,6 +17,7 @@ use std::os::fd::AsFd;
 use std::path::Path;
 use wsw_api::TaskId;
 use wsw_api::network::{ipv6_of, mac};
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::{NetworkRow, PoolRow};
 
 /// Address of the router on each interface.
@@ -42,32 +44,26 @@ pub(super) fn connect(
     container: &Path,
 ) -> io::Result<()> {
     for (number, veth) in networks.numbered() {
-        let names = (interface_name(task, number), container_interface(number));
-        connect_one(router, names, veth, inside, container)?;
+        let options = networks.options.get(&Some(veth.network.id));
+        let options = options.map(InterfaceOptions::of).unwrap_or_default();
+        join(
+            router,
+            interface_name(task, number),
+            veth,
+            &options,
+            inside,
+            container,
+        )?;
     }
     Ok(())
 }
 
-/// Connects a running container to one more network, as its next free `eth` interface.
+/// Makes the interface to one network. `name` is that of its end in the router.
 pub(super) fn join(
     router: &Path,
     name: String,
     veth: &NetworkInterface,
-    inside: &Socket,
-    container: &Path,
-) -> io::Result<()> {
-    let links = inside.links()?;
-    let mut inner = (0..=links.len()).map(container_interface);
-    let inner = inner.find(|inner| links.iter().all(|link| link.name != *inner));
-    let inner = inner.ok_or_else(|| io::Error::other("the container has too many interfaces"))?;
-    connect_one(router, (name, inner), veth, inside, container)
-}
-
-/// Makes the interface to a network, with these names in the router and in the container.
-fn connect_one(
-    router: &Path,
-    (name, inner): (String, String),
-    veth: &NetworkInterface,
+    options: &InterfaceOptions,
     inside: &Socket,
     container: &Path,
 ) -> io::Result<()> {
@@ -76,6 +72,7 @@ fn connect_one(
         let why = format!("address {} is not in network {name}", veth.address);
         io::Error::new(io::ErrorKind::InvalidInput, why)
     })?;
+    let inner = container_end::choose_name(inside, options)?;
     let end = RouterEnd {
         name,
         inside: inner.clone(),
@@ -87,6 +84,7 @@ fn connect_one(
     let index = inside
         .index(&inner)?
         .ok_or_else(|| io::Error::other("the interface did not arrive"))?;
+    container_end::set_sysctls(container, &inner, options)?;
     configure(inside, index, veth, pool)
 }
 
@@ -109,8 +107,9 @@ fn configure(
             })?;
         }
     }
-    if let Some((range, address)) = ipv6(veth) {
-        inside.add_address6(index, address, 128)?;
+    if let Some((range, address)) = ipv6(veth)
+        && container_end::add_ipv6(inside, index, address, 128)?
+    {
         inside.put_route(&Route {
             destination: range.base(),
             prefix: range.prefix(),

@@ -87,8 +87,7 @@ impl Node {
                 address,
                 number: None,
             }],
-            servers: Vec::new(),
-            own: Default::default(),
+            ..Attachments::default()
         };
         let id = task_id(number);
         interfaces::connect(&self.router(), id, &attachments, &inside, &path).unwrap();

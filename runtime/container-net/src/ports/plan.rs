@@ -67,6 +67,7 @@ pub(super) fn forward(port: &OpenPort, backends: &Backends, now: Instant) -> Opt
         return None;
     }
     let all = backends.get(&port.service)?.values();
+    let all = all.filter(|backend| backend.target.address.is_ipv4());
     let is_late = |backend: &Backend| {
         !backend.is_ready(port) && now.saturating_duration_since(backend.since) >= STARTUP_PERIOD
     };

@@ -3,6 +3,7 @@
 use super::Ports;
 use crate::kernel::tables::{self, LISTENING, UNCONNECTED};
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 use wsw_api::overlay::shim::Target;
 use wsw_api::spec::Protocol;
@@ -17,7 +18,7 @@ const MAX_SUBNETS: usize = 32;
 impl Ports {
     /// Returns [`Target::subnets`] of a container.
     pub(crate) fn subnets(&self, target: &Target) -> Option<Vec<Subnet>> {
-        if target.in_router || target.proxy_protocol {
+        if target.in_router || target.proxy_protocol || target.address.is_ipv6() {
             return None;
         }
         let table = tables::of_namespace(&self.namespace(target.task), &["route"]);
@@ -27,6 +28,12 @@ impl Ports {
         (!default.is_empty() && others.len() <= MAX_SUBNETS).then_some(others)
     }
 
+    /// Returns the target to which the kernel forwards for a container without IPv4.
+    pub(crate) fn ipv6_only(&self, target: &Target) -> Option<Target> {
+        let is_meant = target.address.is_ipv6() && !target.proxy_protocol;
+        is_meant.then(|| self.ipv6(target))?
+    }
+
     /// Returns the IPv6 address of a standalone container, on the interface that has `target`.
     pub(super) fn ipv6(&self, target: &Target) -> Option<Target> {
         if target.owner() != Owner::Standalone {
@@ -34,12 +41,15 @@ impl Ports {
         }
         let namespace = self.namespace(target.task);
         let routes = tables::of_namespace(&namespace, &["route"]);
-        let (interface, _) = tables::routes(&routes)
-            .find(|(_, subnet)| subnet.prefix() > 0 && subnet.contains(target.address))?;
+        let interface = tables::routes(&routes)
+            .find(|(_, subnet)| subnet.prefix() > 0 && subnet.contains(target.address))
+            .map(|(name, _)| name);
         let table = tables::of_namespace(&namespace, &["if_inet6"]);
         let all = || tables::ipv6_addresses(&table).take(MAX_SUBNETS);
-        let (_, address, _) = all()
-            .find(|(name, address, _)| *name == interface && !address.is_unicast_link_local())?;
+        let (_, address, _) = all().find(|(name, address, _)| match target.address {
+            IpAddr::V4(_) => Some(*name) == interface && !address.is_unicast_link_local(),
+            IpAddr::V6(own) => *address == own,
+        })?;
         Some(Target {
             address: address.into(),
             subnets: Some(all().map(|(.., subnet)| subnet).collect()),

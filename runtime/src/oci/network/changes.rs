@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wsw_api::network::{NetworkScope, NetworkSpec};
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::{Endpoint, LocalNetwork, service_of};
@@ -94,8 +95,11 @@ impl Containers {
                     container.name, endpoint.network
                 )));
             }
-            let position = self.local.free_position(task)?;
-            standalone::join_bridge(self, task, endpoint, position)?;
+            if let Err(error) = standalone::join_bridge(self, task, endpoint) {
+                // The first error says more.
+                let _ = self.network.bridge.disconnect(task);
+                return Err(error);
+            }
         } else {
             if !is_known {
                 let joined = self.described(&container);
@@ -151,14 +155,20 @@ impl Containers {
         &self,
         container: ConnectedContainer,
         new: Attachment,
+        options: InterfaceOptions,
     ) -> Result<()> {
         let task = container.task;
         let this = self.own()?;
-        files::blocking(move || this.join_overlay_now(&container, &new)).await??;
+        files::blocking(move || this.join_overlay_now(&container, &new, &options)).await??;
         self.router.ready(task).await
     }
 
-    fn join_overlay_now(&self, container: &ConnectedContainer, new: &Attachment) -> Result<()> {
+    fn join_overlay_now(
+        &self,
+        container: &ConnectedContainer,
+        new: &Attachment,
+        options: &InterfaceOptions,
+    ) -> Result<()> {
         if let Some(why) = self.router.missing() {
             return Err(Error::Unsupported(format!(
                 "overlay networks: this node has none for containers: {why}"
@@ -167,7 +177,7 @@ impl Containers {
         let task = container.task;
         let path = self.network_namespace(task)?;
         let dns = container.dns.or(&self.defaults.network.dns);
-        let networks = self.router.join(task, new, &dns, &path)?;
+        let networks = self.router.join(task, new, options, &dns, &path)?;
         self.bundles.set_overlay(task, networks)?;
         self.follow_overlay(container, path)
     }
@@ -238,6 +248,7 @@ impl Containers {
             // A standalone container is a service of its own.
             let service = service_of(task);
             let address = self.local.published_address(task).map(IpAddr::V4);
+            let address = address.or_else(|| self.local.published_ipv6(task).map(IpAddr::V6));
             self.services.relocate(service, task, address);
         }
         self.local.refresh_running(task)

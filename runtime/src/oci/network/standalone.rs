@@ -10,18 +10,18 @@ use crate::executor::TaskRequest;
 use crate::oci::Containers;
 use crate::oci::bundle::Record;
 use crate::process_spec::hostname;
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::TaskSpec;
-use wsw_api::standalone::{Endpoint, NetworkMode, Settings, Standalone};
+use wsw_api::standalone::{Endpoint, NetworkMode, Settings, Standalone, service_of};
+use wsw_api::{NetworkId, TaskId};
 use wsw_container_net::ContainerRecord;
 use wsw_container_net::etc_files;
 use wsw_container_net::overlay::Attachments;
 
-const DISABLE_IPV6: &str = "net.ipv6.conf.all.disable_ipv6";
 /// moby's prefix of errors about a container's networks.
 const SETTING_UP: &str = "failed to set up container networking";
 
@@ -76,11 +76,6 @@ pub(crate) fn attach(
     let bundle = oci.bundles.path(task);
     oci.local.begin(task, joined, bundle, path.clone());
     join(oci, task, settings).map_err(|error| prefixed(SETTING_UP, error))?;
-    if !settings.ports.is_empty() && oci.local.is_ipv6_only(task) {
-        return Err(Error::Unsupported(
-            "HostConfig.PortBindings: published ports need a network with IPv4".into(),
-        ));
-    }
     Ok((oci.local.published_address(task), path))
 }
 
@@ -136,13 +131,6 @@ fn described(request: &TaskRequest, container: &Standalone) -> ContainerRecord {
             .map(|binding| binding.container)
             .collect(),
         env: settings.spec.container.env.clone(),
-        lacks_ipv6: (settings
-            .spec
-            .container
-            .confinement
-            .sysctls
-            .get(DISABLE_IPV6))
-        .is_some_and(|it| it == "1"),
         dns: request.spec.container.confinement.dns.clone(),
         ..ContainerRecord::default()
     }
@@ -165,8 +153,9 @@ fn attach_to_swarm(
     let attached = oci.network.attach(task, overlay, is_outside, &oci.router)?;
     endpoints.retain(|endpoint| {
         let mut veths = overlay.networks.iter();
-        let is_of_swarm = oci.local.find(&endpoint.network).is_none()
-            && veths.any(|veth| veth.network.is_named(&endpoint.network));
+        let network = endpoint.reference();
+        let is_of_swarm =
+            oci.local.find(&network).is_none() && veths.any(|veth| veth.network.is_named(&network));
         !is_of_swarm && !endpoint.is_default_bridge()
     });
     if !endpoints.is_empty() {
@@ -186,9 +175,9 @@ fn attach_to_swarm(
 
 fn join(oci: &Containers, task: TaskId, settings: &Settings) -> Result<()> {
     let endpoints = settings.places(&|one, other| oci.local.is_same(one, other));
-    for (position, endpoint) in (0..).zip(&endpoints) {
+    for endpoint in &endpoints {
         if endpoint.is_default_bridge() {
-            join_bridge(oci, task, endpoint, position)?;
+            join_bridge(oci, task, endpoint)?;
         } else {
             oci.local.connect(task, endpoint)?;
         }
@@ -196,17 +185,14 @@ fn join(oci: &Containers, task: TaskId, settings: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Connects a container to the default bridge, as its interface `eth<position>`.
-pub(super) fn join_bridge(
-    oci: &Containers,
-    task: TaskId,
-    endpoint: &Endpoint,
-    position: u32,
-) -> Result<()> {
+/// Connects a container to the default bridge.
+pub(super) fn join_bridge(oci: &Containers, task: TaskId, endpoint: &Endpoint) -> Result<()> {
     endpoint
         .check()
         .map_err(|error| Error::Invalid(error.message))?;
-    let member = oci.network.join(task, position, endpoint)?;
+    let member = oci
+        .network
+        .join(task, oci.local.free_position(task)?, endpoint)?;
     oci.local.set_bridge(task, Some(member), &endpoint.links)
 }
 
@@ -242,6 +228,7 @@ pub(crate) fn write_files(
     let addresses = etc_files::Addresses {
         own: (!shared).then(|| lines.collect()),
         gateway: oci.defaults.host_gateway.or(own),
+        has_ipv6: shared || switch_ipv6(oci, request)?,
     };
     etc_files::write(
         bundle,
@@ -254,6 +241,17 @@ pub(crate) fn write_files(
         etc_files::share_resolver(bundle, &container.confinement.dns)?;
     }
     Ok(())
+}
+
+/// Turns IPv6 off where the container's sysctls ask for it, so that nobody learns an address that it will
+/// not have. Returns true if it keeps the address `::1`. Blocking.
+fn switch_ipv6(oci: &Containers, request: &TaskRequest) -> Result<bool> {
+    let sysctls = &request.spec.container.confinement.sysctls;
+    let Some(has_loopback) = oci.network.switch_ipv6(request.task, sysctls)? else {
+        return Ok(true);
+    };
+    oci.local.follow_ipv6(request.task)?;
+    Ok(has_loopback)
 }
 
 /// Returns the lines of `hosts` that lead the names of a service to the task itself, as under Compose. The
@@ -281,6 +279,25 @@ pub(crate) fn links(request: &TaskRequest) -> Vec<(String, String)> {
     links.cloned().collect()
 }
 
+/// Returns the options of a container's endpoints in overlay networks and on the default bridge.
+pub(crate) fn endpoint_options(
+    request: &TaskRequest,
+) -> BTreeMap<Option<NetworkId>, BTreeMap<String, String>> {
+    let of_service = request.spec.networks.iter();
+    let of_service = of_service.map(|own| (Some(own.network), own.options.clone()));
+    let own = endpoints(request).filter_map(|endpoint| {
+        if endpoint.is_default_bridge() {
+            return Some((None, endpoint.options.clone()));
+        }
+        let reference = endpoint.reference();
+        let networks = || request.networks.iter().map(|own| &own.network);
+        let named = networks().find(|network| network.name == reference);
+        let network = named.or_else(|| networks().find(|network| network.is_named(&reference)))?;
+        Some((Some(network.id), endpoint.options.clone()))
+    });
+    of_service.chain(own).collect()
+}
+
 /// Completes the DNS settings of a request with those of the daemon.
 pub(crate) fn with_default_dns(oci: &Containers, request: &TaskRequest) -> TaskRequest {
     let mut request = request.clone();
@@ -292,6 +309,7 @@ pub(crate) fn with_default_dns(oci: &Containers, request: &TaskRequest) -> TaskR
 /// Completes the files of a standalone container, which have been written without its networks.
 /// Returns its request with the environment that its links imply; its own settings take precedence.
 pub(crate) fn finish(oci: &Containers, request: &TaskRequest) -> Result<TaskRequest> {
+    publish_ipv6(oci, request.task);
     oci.local.refresh(request.task)?;
     let on_bridge = endpoints(request).find(|endpoint| endpoint.is_default_bridge());
     let links = on_bridge.map_or(&[][..], |endpoint| &endpoint.links);
@@ -321,11 +339,20 @@ pub(crate) fn adopt(oci: &Containers, record: &mut Record) -> bool {
     let Some(joined) = joined.filter(|joined| joined.is_standalone) else {
         return false;
     };
-    if let Some(member) = joined.bridge {
+    if let Some(member) = &joined.bridge {
         oci.network.bridge.adopt(task, member.address);
     }
     record.address = oci.local.published_address(task);
+    publish_ipv6(oci, task);
     true
+}
+
+/// Leads published connections to the IPv6 address of a standalone container without IPv4.
+fn publish_ipv6(oci: &Containers, task: TaskId) {
+    let address = oci.local.published_ipv6(task);
+    if let Some(address) = address.filter(|_| oci.local.is_standalone(task)) {
+        (oci.services).relocate(service_of(task), task, Some(address.into()));
+    }
 }
 
 fn prefixed(prefix: &str, error: Error) -> Error {

@@ -8,11 +8,13 @@ use crate::convert::{some_list, some_map};
 use crate::resolve;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::Path;
 use wsw_api::NetworkId;
+use wsw_api::mount::{Propagation, clean};
 use wsw_api::passwords::{self, Of};
 use wsw_api::sandbox::Sandbox;
 use wsw_api::spec::{Mount, MountKind};
-use wsw_api::standalone::{self, ContainerPort, Endpoint, NetworkMode, Standalone};
+use wsw_api::standalone::{self, ContainerPort, Endpoint, MountOptions, NetworkMode, Standalone};
 use wsw_engine_types::container as api;
 use wsw_engine_types::create::{Config, HostConfig};
 
@@ -109,23 +111,23 @@ impl Container<'_> {
         let point = |mount: &Mount| {
             let shown = self.mount(own.id, mount);
             let words = bind_options(&host, &mount.target).map(str::to_owned);
-            let propagation = options
-                .get(&mount.target)
-                .map(|options| options.propagation.clone())
-                .filter(|mode| !mode.is_empty());
+            let stated = options.get(&mount.target);
+            let stated = stated.and_then(MountOptions::stated_propagation);
+            let follows_node = mount.follows_node(Path::new(&self.local.data_root));
+            let propagation = stated.or(follows_node.then_some(Propagation::Rslave));
             api::MountPoint {
                 mode: words.or(shown.mode),
-                propagation: propagation.or(shown.propagation),
+                propagation: propagation
+                    .map(|mode| mode.as_str().to_owned())
+                    .or(shown.propagation),
                 ..shown
             }
         };
         let mut mounts: Vec<api::MountPoint> = asked.iter().map(point).collect();
-        let targets: BTreeSet<&str> = asked
-            .iter()
-            .map(|mount| mount.target.trim_end_matches('/'))
-            .collect();
+        let mut targets: BTreeSet<String> =
+            asked.iter().map(|mount| clean(&mount.target)).collect();
         for target in config(own).volumes.unwrap_or_default().into_keys() {
-            if targets.contains(target.trim_end_matches('/')) {
+            if !targets.insert(clean(&target)) {
                 continue;
             }
             let volume = Mount {
@@ -142,7 +144,7 @@ impl Container<'_> {
         mounts.extend(images.map(|mount| api::MountPoint {
             kind: Some("image".into()),
             source: Some(mount.image.clone()),
-            target: Some(mount.target.clone()),
+            target: Some(clean(&mount.target)),
             mode: Some(String::new()),
             writable: Some(!mount.read_only),
             propagation: Some(String::new()),
@@ -211,7 +213,12 @@ impl Container<'_> {
                         || self.on_own(BRIDGE),
                         |link| self.on_bridge(&link, sandbox),
                     );
-                    return (BRIDGE.to_owned(), with_settings(found, endpoint));
+                    // As in Docker, these links are in `HostConfig` alone.
+                    let found = api::EndpointSettings {
+                        links: None,
+                        ..with_settings(found, endpoint)
+                    };
+                    return (BRIDGE.to_owned(), found);
                 }
                 let (name, found) = self.on_named(&endpoint.network, sandbox);
                 let found = api::EndpointSettings {
@@ -221,6 +228,18 @@ impl Container<'_> {
                 (name, found)
             })
             .collect()
+    }
+
+    /// Returns the links on the default bridge with the names that the containers have now:
+    /// `/target:/own/alias`.
+    pub(in crate::convert) fn bridge_links(&self, own: &Standalone) -> Vec<String> {
+        let shown = |(target, alias): &(String, String)| {
+            let task = standalone::bound(target).and_then(|id| self.backend.task(id));
+            let found = task.and_then(|task| task.standalone);
+            let name = found.as_ref().map_or(target, |found| &found.name);
+            format!("/{name}:/{}/{alias}", own.name)
+        };
+        own.settings.bridge_links().map(shown).collect()
     }
 
     /// Finds a network of this node or its swarm by name, id or id prefix.
@@ -326,6 +345,8 @@ fn with_settings(found: api::EndpointSettings, endpoint: &Endpoint) -> api::Endp
         aliases: some_list(&endpoint.aliases),
         mac: endpoint.mac.map_or(found.mac, hardware_text),
         options: some_map(&endpoint.options),
+        // Compose replaces a container whose network was created again.
+        network_id: (endpoint.network_id).map_or(found.network_id, |id| id.to_string()),
         gateway_priority: endpoint.gateway_priority,
         ..found
     }

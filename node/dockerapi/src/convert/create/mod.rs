@@ -42,7 +42,7 @@ pub struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Returns a container's id; for an unknown one the text itself, which the start refuses.
+    /// Returns a container's id; for an unknown one the text itself, which the start looks up again.
     fn container_id(&self, text: &str) -> String {
         (self.find)(text).map_or_else(|| text.to_owned(), container_id)
     }
@@ -164,12 +164,13 @@ fn adapt(host: &mut HostConfig, context: &Context<'_>) {
     if matches!(host.mode.as_deref(), None | Some("" | "default")) {
         host.mode = Some("bridge".to_owned());
     }
-    if let Some(name) = host
-        .mode
-        .as_ref()
-        .and_then(|mode| mode.strip_prefix(networks::CONTAINER))
+    for mode in [&mut host.mode, &mut host.pid, &mut host.ipc]
+        .into_iter()
+        .flatten()
     {
-        host.mode = Some(format!("container:{}", context.container_id(name)));
+        if let Some(name) = mode.strip_prefix(networks::CONTAINER) {
+            *mode = format!("container:{}", context.container_id(name));
+        }
     }
     let is_wasm = context.image.wasm_kind.is_some();
     host.runtime = host.runtime.take().filter(|name| {

@@ -170,6 +170,7 @@ pub fn endpoint(network: &str, settings: EndpointSettings) -> Result<Endpoint> {
         links: links(settings.links.as_deref().unwrap_or_default())?,
         options: wsw_api::network_options::endpoint(settings.options)?,
         gateway_priority: settings.gateway_priority.unwrap_or_default(),
+        network_id: None,
     })
 }
 

@@ -9,7 +9,7 @@ use crate::convert::container::standalone::{config, host_config, requested_mac};
 use crate::convert::{health, some_list};
 use std::collections::BTreeMap;
 use wsw_api::confine::{MASKED_PATHS, READ_ONLY_PATHS};
-use wsw_api::standalone::Standalone;
+use wsw_api::standalone::{NetworkMode, Standalone};
 use wsw_engine_types::create::{Binding, Keys, Words};
 use wsw_engine_types::{Empty, container as api};
 
@@ -80,7 +80,10 @@ impl Container<'_> {
             hosts: sent.hosts,
             groups: sent.groups,
             ipc: or(sent.ipc, PRIVATE),
-            links: sent.links,
+            links: match own.settings.network {
+                NetworkMode::Bridge => some_list(&self.bridge_links(own)),
+                _ => sent.links,
+            },
             oom_score_adj: sent.oom_score_adj.unwrap_or_default(),
             pid: sent.pid.unwrap_or_default(),
             privileged: host.privileged,

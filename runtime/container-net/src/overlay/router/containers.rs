@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use wsw_api::confine::Dns;
+use wsw_api::network_options::InterfaceOptions;
 use wsw_api::overlay::Attachment;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::{NetworkId, TaskId};
@@ -53,6 +54,7 @@ impl Router {
         &self,
         task: TaskId,
         new: &Attachment,
+        options: &InterfaceOptions,
         dns: &Dns,
         container: &Path,
     ) -> Result<Attachments> {
@@ -73,7 +75,19 @@ impl Router {
         let inside = namespaces::enter(container, Socket::open).map_err(failed)?;
         if let Some(veth) = networks.networks.last() {
             let name = interfaces::interface_name(task, number);
-            interfaces::join(&self.namespace, name, veth, &inside, container).map_err(failed)?;
+            let joined = interfaces::join(
+                &self.namespace,
+                name.clone(),
+                veth,
+                options,
+                &inside,
+                container,
+            );
+            if let Err(error) = joined {
+                // The first error says more.
+                let _ = namespaces::enter(&self.namespace, move || interfaces::part(&name));
+                return Err(failed(error));
+            }
         }
         self.replace(task, &networks, container);
         Ok(networks)

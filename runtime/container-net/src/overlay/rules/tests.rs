@@ -38,8 +38,7 @@ impl Fixture {
                 address: address.parse().unwrap(),
                 number: None,
             }],
-            servers: Vec::new(),
-            own: Default::default(),
+            ..Attachments::default()
         };
         self.containers.insert(task_id(task), Arc::new(networks));
     }
