@@ -98,6 +98,8 @@ pub enum BlobAnswer {
         digest: String,
         /// Time when the node last tagged it.
         tagged_at: Time,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        provenance: Option<crate::access::Provenance>,
     },
     /// Code of a module; only in answer to a request for code.
     Code(CodeOffer),

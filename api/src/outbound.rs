@@ -11,8 +11,10 @@
 
 mod net;
 
+pub use net::METADATA;
+
 use crate::subnet::Subnet;
-use net::{GUARDED, from_translated, is_one_address};
+use net::{LOCAL, from_translated, guard_of, is_one_address};
 use std::fmt;
 use std::net::IpAddr;
 
@@ -71,12 +73,20 @@ impl Outbound {
         self.0.is_empty()
     }
 
-    /// True if it may reach the node's loopback interface, or another guarded range.
-    pub fn has_guarded_target(&self) -> bool {
+    /// True if it may reach the node's loopback interface, or the node's link.
+    pub fn has_local_target(&self) -> bool {
         self.0.iter().any(|entry| match &entry.target {
             Target::Name(name) => name == LOCALHOST,
-            Target::Net(net) => GUARDED.iter().any(|guard| guard.includes(net)),
+            Target::Net(net) => LOCAL.iter().any(|guard| guard.includes(net)),
             Target::Any | Target::Below(_) => false,
+        })
+    }
+
+    /// True if it names the metadata service of a cloud.
+    pub fn has_metadata_target(&self) -> bool {
+        self.0.iter().any(|entry| match &entry.target {
+            Target::Net(net) => METADATA.iter().any(|guard| guard.includes(net)),
+            Target::Any | Target::Name(_) | Target::Below(_) => false,
         })
     }
 
@@ -93,7 +103,7 @@ impl Outbound {
     pub fn allows(&self, name: Option<&str>, address: IpAddr, port: u16, own: bool) -> bool {
         let address = from_translated(address);
         let name = name.map(canonical_name);
-        let guard = GUARDED.iter().find(|net| net.contains(address));
+        let guard = guard_of(address);
         let by_localhost = address.is_loopback() && name.as_deref() == Some(LOCALHOST);
         self.0
             .iter()
@@ -365,6 +375,8 @@ mod tests {
             ("127.0.0.0/8", "-", "127.0.0.2", 80, true),
             ("127.0.0.1", "-", "::ffff:127.0.0.1", 80, true),
             ("[::1]:80", "-", "::1", 80, true),
+            ("*", "-", "100.100.100.200", 80, false),
+            ("*", "-", "fd20:ce::254", 80, false),
             ("169.254.169.254", "-", "169.254.169.254", 80, true),
             ("localhost:80", "localhost", "127.0.0.1", 80, true),
             ("localhost", "localhost", "::1", 80, true),

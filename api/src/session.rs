@@ -287,6 +287,9 @@ pub struct AssignedTask {
     /// it again: the swarm was restored from a backup, and the volume may have another home by now.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_run: bool,
+    /// Its stack has grants, and none for the metadata service of a cloud.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks_metadata: bool,
 }
 
 /// Nodes with tasks of a service that publishes ports.

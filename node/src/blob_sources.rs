@@ -210,7 +210,11 @@ impl PeerImages {
                 ..BlobRequest::default()
             };
             match ask(&connection, request).await.ok()?.0 {
-                BlobAnswer::Named { digest, tagged_at } => {
+                BlobAnswer::Named {
+                    digest,
+                    tagged_at,
+                    provenance,
+                } => {
                     // A manager of version 0.4.0 gives no time for a name that it has from a worker.
                     let is_of_manager = source.role == NodeRole::Manager && tagged_at.0 > 0;
                     let from = source.name();
@@ -220,6 +224,7 @@ impl PeerImages {
                             digest,
                             from,
                             is_of_manager,
+                            provenance: provenance.unwrap_or_default(),
                         },
                     ))
                 }

@@ -126,7 +126,11 @@ async fn name(server: &BlobServer, send: SendStream, name: &str) -> Result<(), E
     let found = server
         .images
         .named(name)
-        .map(|(digest, tagged_at)| BlobAnswer::Named { digest, tagged_at });
+        .map(|(digest, tagged_at)| BlobAnswer::Named {
+            digest,
+            tagged_at,
+            provenance: server.images.provenance(name),
+        });
     let mut answer = FrameSender::<BlobAnswer>::new(send, MAX_BLOB_FRAME);
     answer.send(&found.unwrap_or(BlobAnswer::Missing)).await?;
     answer.finish().await

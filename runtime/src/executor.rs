@@ -62,6 +62,8 @@ pub struct TaskRequest {
     pub joined: BTreeMap<String, TaskId>,
     /// Overlay networks, in the order of the spec's attachments.
     pub networks: Vec<Attachment>,
+    /// It is kept from the metadata service of a cloud.
+    pub blocks_metadata: bool,
     /// Set for a standalone container.
     pub standalone: Option<Arc<Standalone>>,
 }

@@ -159,6 +159,7 @@ pub(crate) mod tests {
             secret_env: Vec::new(),
             labelled: None,
             joined: Default::default(),
+            blocks_metadata: false,
             networks: Vec::new(),
             standalone: None,
         }

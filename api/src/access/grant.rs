@@ -43,6 +43,8 @@ pub enum Grant {
     Memory(u64),
     /// Makes a volume, store or image the stack's own. The state keeps these by their names.
     Own(Name),
+    /// Connections to the metadata service of a cloud, which hands out the credentials of the node.
+    Metadata,
 }
 
 impl Grant {
@@ -63,6 +65,7 @@ impl Grant {
                 .map(|()| Self::backup_to(value))
                 .map_err(str::to_owned),
             "privileged" if value.is_empty() => Ok(Self::Privileged),
+            "metadata" if value.is_empty() => Ok(Self::Metadata),
             "registry" => registry(value).ok_or_else(|| "use HOST or HOST/PATH".into()),
             "memory" => values::size(value)
                 .filter(|bytes| *bytes > 0)
@@ -113,6 +116,7 @@ impl Grant {
             Self::Share(name) => ("share", name.to_string()),
             Self::BackupTo(place) => ("backup-to", place.clone()),
             Self::Privileged => ("privileged", String::new()),
+            Self::Metadata => ("metadata", String::new()),
             Self::Registry(source) => ("registry", source.clone()),
             Self::Memory(bytes) if bytes.is_multiple_of(1 << 20) => {
                 ("memory", format!("{}m", bytes >> 20))
@@ -156,6 +160,7 @@ impl Grant {
                 },
             ) => path == wanted && (*only_reads || !is_read_only),
             (Self::Share(own), Self::Share(name)) => own.covers(name),
+            (Self::Privileged, Self::Metadata) => true,
             _ => self == other,
         }
     }
@@ -165,7 +170,7 @@ impl Grant {
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.parts() {
-            (flag, _) if *self == Self::Privileged => write!(f, "--{flag}"),
+            (flag, _) if matches!(self, Self::Privileged | Self::Metadata) => write!(f, "--{flag}"),
             (flag, value) => write!(f, "--{flag} {}", quoted(&value)),
         }
     }
@@ -263,6 +268,8 @@ mod tests {
             ("bind /srv", "bind /srv/data", false),
             ("bind /srv", "bind /srv/../etc", false),
             ("privileged", "port 80", false),
+            ("privileged", "metadata", true),
+            ("metadata", "privileged", false),
         ] {
             assert_eq!(
                 grant(own).covers(&grant(wanted)),

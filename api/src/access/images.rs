@@ -1,5 +1,8 @@
 //! The images that a stack may run and build on. The rules are a value, because a build may run on a node
 //! that has no state.
+//!
+//! There are two steps. [`ImageRules::missing`] judges the name. A name and a digest are only what a user has
+//! written, so [`ImageRules::accepts`] then judges the image that they stand for.
 
 use super::{Grant, Kind, Name, nearest_stack};
 use crate::reference::{Parts, familiar, is_digest, is_hex};
@@ -27,6 +30,28 @@ pub struct BuildRules {
     /// Nobody waits for it, so tasks get the CPUs first.
     #[serde(default)]
     pub is_unattended: bool,
+    #[serde(default)]
+    pub reaches_metadata: bool,
+    /// Limit of the memory of a step.
+    #[serde(default)]
+    pub memory_bytes: Option<u64>,
+    /// Tells the stack from earlier ones with its name; 0 for the first.
+    #[serde(default)]
+    pub generation: u64,
+}
+
+/// How an image has come to a node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Provenance {
+    /// An administrator has loaded it.
+    Loaded,
+    /// A registry has given it out without a login.
+    Public,
+    /// It was built in the swarm, or copied from another node.
+    Swarm,
+    /// It was pulled with a login, or nothing is known.
+    #[default]
+    Private,
 }
 
 impl Name {
@@ -37,26 +62,54 @@ impl Name {
 }
 
 impl ImageRules {
-    /// Returns the grant that the stack lacks for an image.
-    pub fn missing(&self, reference: &str) -> Option<Grant> {
+    /// True if the stack owns or shares the repository of an image.
+    pub fn is_granted(&self, reference: &str) -> bool {
         let name = Name::of_image(reference);
-        let is_among = |names: &[Name]| names.iter().any(|own| own.covers(&name));
-        if is_among(&self.allowed) {
+        self.allowed.iter().any(|own| own.covers(&name))
+    }
+
+    /// True if the stack may get the image from its registry.
+    pub fn may_pull(&self, reference: &str) -> bool {
+        let full = Parts::split(reference).full_name() + "/";
+        let is_source = |source: &String| full.starts_with(&format!("{source}/"));
+        self.registries.is_empty()
+            || self.registries.iter().any(is_source)
+            || self.is_granted(reference)
+    }
+
+    fn nearest(&self, name: &Name) -> Option<&str> {
+        nearest_stack(name, self.stacks.iter().map(String::as_str))
+    }
+
+    /// Returns the grant that the stack lacks for the name of an image.
+    pub fn missing(&self, reference: &str) -> Option<Grant> {
+        if self.is_granted(reference) {
             return None;
         }
+        let name = Name::of_image(reference);
         // A node finds an image by a few digits of its ID, which are easy to guess.
         let digits = reference.strip_prefix("sha256:").unwrap_or(reference);
         let is_short_id = is_hex(digits) && !is_digest(&format!("sha256:{digits}"));
-        let nearest = nearest_stack(&name, self.stacks.iter().map(String::as_str));
-        if is_short_id || is_among(&self.foreign) || nearest.is_some_and(|it| it != self.stack) {
+        let is_foreign = self.foreign.iter().any(|other| other.covers(&name));
+        let nearest = self.nearest(&name);
+        if is_short_id || is_foreign || nearest.is_some_and(|it| it != self.stack) {
             return Some(Grant::Share(name));
         }
-        let parts = Parts::split(reference);
-        let full = parts.full_name() + "/";
-        let mut sources = self.registries.iter();
-        let is_listed = sources.any(|source| full.starts_with(&format!("{source}/")));
-        (!is_listed && nearest.is_none() && !self.registries.is_empty())
-            .then(|| Grant::Registry(parts.domain_and_path().0.to_owned()))
+        (nearest.is_none() && !self.may_pull(reference))
+            .then(|| Grant::Registry(Parts::split(reference).domain_and_path().0.to_owned()))
+    }
+
+    /// True if the stack may use an image that a node has in the repository of this reference, without the
+    /// word of a registry.
+    pub fn accepts(&self, reference: &str, provenance: Provenance) -> bool {
+        let is_open = match provenance {
+            Provenance::Loaded => true,
+            Provenance::Public => self.may_pull(reference),
+            // An administrator has built it for this stack.
+            Provenance::Swarm => self.nearest(&Name::of_image(reference)) == Some(&self.stack),
+            Provenance::Private => false,
+        };
+        self.is_granted(reference) || (is_open && self.missing(reference).is_none())
     }
 }
 
@@ -90,6 +143,24 @@ mod tests {
         ] {
             let missing = rules(&[]).missing(foreign);
             assert!(matches!(missing, Some(Grant::Share(_))), "{foreign}");
+        }
+    }
+
+    #[test]
+    fn an_image_on_a_node_is_judged_by_how_it_came_there() {
+        use Provenance::{Loaded, Private, Public, Swarm};
+        for (registries, reference, accepted) in [
+            (&[][..], "example.com/pay/app:1", &[Loaded, Public][..]),
+            (&[], "shop-web", &[Loaded, Public, Swarm]),
+            (&[], "blog-base", &[Loaded, Public, Swarm, Private]),
+            (&[], "blog-web", &[]),
+            // The name of a stack is no way to the images of Docker Hub.
+            (&["example.com"], "shop-web", &[Loaded, Swarm]),
+            (&["example.com"], "redis", &[]),
+        ] {
+            let mut all = vec![Loaded, Public, Swarm, Private];
+            all.retain(|it| rules(registries).accepts(reference, *it));
+            assert_eq!(all, accepted, "{reference}");
         }
     }
 

@@ -12,8 +12,8 @@ mod user;
 
 pub use claims::{Claims, Login, Mismatch};
 pub use grant::{Grant, Grants, MAX_GRANTS, command};
-pub use images::{BuildRules, ImageRules};
-pub use name::{Kind, Name, nearest_stack};
+pub use images::{BuildRules, ImageRules, Provenance};
+pub use name::{Kind, Name, Remains, nearest_stack};
 pub use user::{MAX_USERS, Role, User};
 
 use crate::automation::STACK;

@@ -148,6 +148,15 @@ impl fmt::Display for Name {
     }
 }
 
+/// Record of a name whose object or owner is gone, while its backups, images or caches may still exist.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remains {
+    /// The stack that may have the name again. Without one, an administrator decides.
+    pub heir: Option<String>,
+    /// Index of the log at which it was recorded.
+    pub index: u64,
+}
+
 /// Returns the longest of the stacks that the name begins with: `shop_x` and not `shop` for `shop_x_db`.
 pub fn nearest_stack<'a>(
     name: &Name,

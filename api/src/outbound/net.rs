@@ -3,21 +3,35 @@
 use crate::subnet::Subnet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Ranges that only an entry inside them reaches: "this host", loopback, link-local (with the
-/// metadata services of most clouds), multicast, broadcast; then their IPv6 counterparts, and the
-/// metadata service outside of them.
-pub(super) const GUARDED: [Subnet; 10] = [
+/// Addresses of the metadata services of clouds: link-local for most, then those of Alibaba and Azure, and
+/// for IPv6 those of AWS, Google, Akamai and OpenStack.
+pub const METADATA: [Subnet; 7] = [
+    Subnet::v4(Ipv4Addr::new(169, 254, 0, 0), 16),
+    Subnet::v4(Ipv4Addr::new(100, 100, 100, 200), 32),
+    Subnet::v4(Ipv4Addr::new(168, 63, 129, 16), 32),
+    Subnet::v6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0), 64),
+    Subnet::v6(Ipv6Addr::new(0xfd20, 0xce, 0, 0, 0, 0, 0, 0x254), 128),
+    Subnet::v6(Ipv6Addr::new(0xfd00, 0xa9fe, 0xa9fe, 0, 0, 0, 0, 1), 128),
+    Subnet::v6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0xa9fe, 0xa9fe), 128),
+];
+
+/// "This host", loopback, multicast and broadcast; then their IPv6 counterparts, and link-local.
+pub(super) const LOCAL: [Subnet; 8] = [
     Subnet::v4(Ipv4Addr::new(0, 0, 0, 0), 8),
     Subnet::v4(Ipv4Addr::new(127, 0, 0, 0), 8),
-    Subnet::v4(Ipv4Addr::new(169, 254, 0, 0), 16),
     Subnet::v4(Ipv4Addr::new(224, 0, 0, 0), 4),
     Subnet::v4(Ipv4Addr::new(255, 255, 255, 255), 32),
     Subnet::v6(Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 0), 128),
     Subnet::v6(Ipv6Addr::new(0, 0, 0, 0, 0, 0, 0, 1), 128),
     Subnet::v6(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10),
     Subnet::v6(Ipv6Addr::new(0xff00, 0, 0, 0, 0, 0, 0, 0), 8),
-    Subnet::v6(Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254), 128),
 ];
+
+/// Returns the guarded range of an address. Only an entry inside that range reaches it.
+pub(super) fn guard_of(address: IpAddr) -> Option<Subnet> {
+    let mut guarded = LOCAL.into_iter().chain(METADATA);
+    guarded.find(|net| net.contains(address))
+}
 
 /// Parses a network or one address. Refuses what may be a typing error, because the list is a guard.
 pub(super) fn parse(text: &str) -> Result<Subnet, String> {
@@ -63,7 +77,7 @@ pub(super) fn from_translated(address: IpAddr) -> IpAddr {
     }
     let [.., a, b, c, d] = v6.octets();
     let inner = IpAddr::V4(Ipv4Addr::new(a, b, c, d));
-    if GUARDED.iter().any(|net| net.contains(inner)) {
+    if guard_of(inner).is_some() {
         inner
     } else {
         address

@@ -26,6 +26,7 @@ const KINDS: &[Flag] = &[
     Flag::list("bind", "Bind mount of exactly this PATH, or PATH:ro"),
     Flag::list("host", "Routes for HOST, HOST/PATH or *.DOMAIN"),
     Flag::string("memory", "Limit of the sum of the tasks' memory limits"),
+    Flag::boolean("metadata", "Connections to the metadata service of a cloud"),
     Flag::list(
         "own",
         "Ownership of an existing volume:NAME, store:NAME or image:NAME",

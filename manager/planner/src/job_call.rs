@@ -7,6 +7,8 @@
 
 use crate::Store;
 use std::sync::Arc;
+use wsw_api::access::stack_of;
+use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::gateway::log_id;
 use wsw_api::labels::{ALERT, ONE_OFF};
@@ -58,7 +60,7 @@ impl Call {
             Ok(original) => original,
             Err(why) => return Step::Failed(why),
         };
-        let spec = Box::new(self.copy(original));
+        let spec = Box::new(self.copy(view, original));
         let name = spec.annotations.name.clone();
         let Some(copy) = view.service_by_name(&name) else {
             let removed = view.all_services().filter(|it| it.name() == name);
@@ -107,7 +109,7 @@ impl Call {
         }
     }
 
-    fn copy(&self, original: &Service) -> ServiceSpec {
+    fn copy(&self, view: &Store, original: &Service) -> ServiceSpec {
         let mut spec = ServiceSpec {
             task: original.spec.task.clone(),
             mode: ServiceMode::ReplicatedJob {
@@ -128,6 +130,9 @@ impl Call {
             (ONE_OFF.into(), self.job.clone()),
         ]
         .into();
+        // The grants of its stack bind the copy, too.
+        let stack = view.guarded(stack_of(&original.spec.annotations.labels));
+        (spec.annotations.labels).extend(stack.map(|it| (STACK.to_owned(), it.to_owned())));
         spec.task.restart.condition = RestartCondition::None;
         let env = &mut spec.task.container.env;
         for (name, value) in &self.variables {

@@ -4,9 +4,10 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::{Store, kept, strays};
+use crate::{Store, access, kept, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
 use wsw_api::feature::Feature;
 use wsw_api::image::Image;
 use wsw_api::labels;
@@ -147,10 +148,11 @@ impl<'a> Mounted<'a> {
     /// True if a drain moves the volumes of a slot: they stay together, so one label suffices.
     pub fn moves_on_drain(self) -> bool {
         let (spec, cluster) = (&self.service.spec, self.view.cluster());
-        let around = || {
-            let swarm = cluster.map(|cluster| &cluster.spec.annotations.labels);
-            [&spec.annotations.labels].into_iter().chain(swarm)
-        };
+        let swarm = cluster.map(|cluster| &cluster.spec.annotations.labels);
+        if !access::steers(self.view, spec) {
+            return settings::moves_on_drain(swarm);
+        }
+        let around = || [&spec.annotations.labels].into_iter().chain(swarm);
         let mut mounts = spec
             .task
             .container
@@ -165,13 +167,18 @@ impl<'a> Mounted<'a> {
                 .any(|mount| settings::moves_on_drain(mount.labels().into_iter().chain(around())))
     }
 
-    /// Claims of a slot, each with its settings for backups.
+    /// Claims of a slot, each with its settings for backups. Those that it only shares have their owner's.
     pub(crate) fn backups(
         self,
         slot: u32,
     ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, BackupSettings<'a>)> {
         let swarm = self.view.backup_settings();
+        let is_own = move |claim: &VolumeClaim| {
+            let name = Name::new(Kind::Volume, claim.name.as_str());
+            !access::is_borrowed(self.view, &self.service.spec, &name)
+        };
         (self.labelled(slot))
+            .filter(move |(claim, _)| is_own(claim))
             .map(move |(claim, places)| (claim, BackupSettings::read(&places).within(&swarm)))
     }
 

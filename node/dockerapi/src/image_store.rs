@@ -6,7 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use std::collections::BTreeMap;
-pub use wsw_api::image::{Code, Image, ImageDescriptor, ImageRemoval, Progress, Prune, Step};
+pub use wsw_api::access::ImageRules;
+use wsw_api::image::{Code, Image, ImageDescriptor, ImageRemoval, Progress, Prune, Step};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::Platform;
 use wsw_api::{Result, Time};
@@ -55,6 +56,13 @@ pub trait ImageStore: Send + Sync + 'static {
     /// Fails if the image of a new service is a Wasm image at a registry that cannot run here. An
     /// image that cannot be checked within seconds is accepted.
     async fn image_check(&self, reference: &str, auth: Option<RegistryAuth>) -> Result<()>;
+    /// Refuses an image that a stack may name, but not use. `auth` is the stack's login.
+    async fn image_check_use(
+        &self,
+        reference: &str,
+        rules: &ImageRules,
+        auth: Option<RegistryAuth>,
+    ) -> Result<()>;
     /// Returns the paths that a container image declares as volumes, without pulling it.
     async fn image_volumes(
         &self,

@@ -14,6 +14,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
+use wsw_api::access::ImageRules;
 use wsw_api::event::Action;
 use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
@@ -330,6 +331,16 @@ impl ImageStore for DaemonBackend {
             }
             (Err(error), _) => Err(error),
         }
+    }
+
+    async fn image_check_use(
+        &self,
+        reference: &str,
+        rules: &ImageRules,
+        auth: Option<RegistryAuth>,
+    ) -> Result<()> {
+        let login = std::future::ready(auth);
+        self.store().check_use(reference, rules, login).await
     }
 
     async fn image_volumes(

@@ -23,9 +23,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use wsw_api::Time;
+use wsw_api::access::ImageRules;
 use wsw_api::event::Action;
 use wsw_api::image::Image;
-use wsw_api::reference::Reference;
+use wsw_api::reference::{Parts, Reference};
 use wsw_api::worker_only::Part;
 use wsw_builder::git::Repository;
 use wsw_builder::host::{
@@ -217,6 +218,18 @@ impl Host for BuildHost {
         })
     }
 
+    async fn check_base(
+        &self,
+        name: &str,
+        rules: &ImageRules,
+        client: &Arc<dyn Client>,
+    ) -> Result<(), Error> {
+        let parts = Parts::split(name);
+        let login = client.credentials(parts.domain_and_path().0);
+        let checked = self.runtime.images().check_use(name, rules, login);
+        checked.await.map_err(failed)
+    }
+
     async fn open(&self, layers: &[Layer]) -> Result<(OwnedFd, Box<dyn WrittenFiles>), Error> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
         let mounts = self.data_root.join("build/mounts");
@@ -306,6 +319,8 @@ impl Host for BuildHost {
             names: image.names.clone(),
         };
         let digest = images.assemble(new).await.map_err(failed)?;
+        let marked = images.mark_built(&digest, &image.names).await;
+        marked.map_err(failed)?;
         for name in &image.names {
             self.send_event(Action::Tag, &digest, Some(name));
         }

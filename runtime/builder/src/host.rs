@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use wsw_api::Time;
+use wsw_api::access::ImageRules;
 use wsw_api::log::Stream;
 use wsw_api::payload::PayloadData;
 use wsw_api::spec::{Resources, Ulimit};
@@ -69,6 +70,8 @@ pub struct Process {
     pub limits: Resources,
     /// Tasks get the CPUs first.
     pub has_low_priority: bool,
+    /// It is kept from the metadata service of a cloud.
+    pub blocks_metadata: bool,
 }
 
 /// Mount of a process, with its absolute target.
@@ -147,6 +150,13 @@ pub trait Host: Send + Sync + 'static {
         pull: bool,
         client: &Arc<dyn Client>,
     ) -> Result<BaseImage, Error>;
+    /// Refuses a base image that a stack may not use, although it may name it.
+    async fn check_base(
+        &self,
+        name: &str,
+        rules: &ImageRules,
+        client: &Arc<dyn Client>,
+    ) -> Result<(), Error>;
     /// Opens the files of these layers for reading and writing. Returns the top directory with what is
     /// written to it.
     async fn open(&self, layers: &[Layer]) -> Result<(OwnedFd, Box<dyn WrittenFiles>), Error>;

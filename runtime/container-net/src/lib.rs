@@ -23,6 +23,7 @@ pub mod floating;
 mod interface;
 mod kernel;
 mod local;
+mod metadata;
 mod net_shim;
 mod network;
 pub mod overlay;

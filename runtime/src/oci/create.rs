@@ -215,6 +215,9 @@ fn make(
         (None, Some(path))
     } else {
         let (address, path) = standalone::attach(oci, request, &overlay, reaches_outside)?;
+        if request.blocks_metadata && oci.network.bridge.address_of(request.task).is_some() {
+            oci.network.block_metadata(request.task)?;
+        }
         (address, Some(path))
     };
     if owns_files {

@@ -108,6 +108,7 @@ mod tests {
             secret_env: Vec::new(),
             labelled: None,
             joined: Default::default(),
+            blocks_metadata: false,
             networks: Vec::new(),
             standalone: None,
         }

@@ -113,6 +113,7 @@ fn request(task: TaskId, container: ContainerSpec) -> TaskRequest {
         secret_env: Vec::new(),
         labelled: None,
         joined: Default::default(),
+        blocks_metadata: false,
         networks: Vec::new(),
         standalone: None,
     }

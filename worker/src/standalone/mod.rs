@@ -243,6 +243,7 @@ impl Shared {
             secret_env: Vec::new(),
             labelled: None,
             joined: Default::default(),
+            blocks_metadata: false,
             networks: Vec::new(),
             standalone: Some(Arc::clone(record)),
         }

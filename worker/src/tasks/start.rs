@@ -143,6 +143,7 @@ impl Tasks {
             labelled: None,
             joined: Default::default(),
             networks: self.context.networks.attachments(&task.addresses),
+            blocks_metadata: task.blocks_metadata,
             standalone: None,
         }
     }

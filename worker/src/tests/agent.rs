@@ -442,6 +442,7 @@ async fn limits_calls_while_starting_ten_thousand_tasks() {
         addresses: Vec::new(),
         offline: Default::default(),
         has_run: false,
+        blocks_metadata: false,
     };
     for part in 0..5_u32 {
         let tasks = (part * 2_000..(part + 1) * 2_000).map(task).collect();

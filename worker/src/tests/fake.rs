@@ -34,6 +34,7 @@ pub(crate) fn assigned(n: u8, desired: DesiredState) -> AssignedTask {
         addresses: Vec::new(),
         offline: Default::default(),
         has_run: false,
+        blocks_metadata: false,
     }
 }
 

@@ -26,6 +26,7 @@ fn stored(number: u8) -> StoredTask {
         addresses: Vec::new(),
         offline: Default::default(),
         has_run: false,
+        blocks_metadata: false,
     };
     let status = TaskStatus {
         exit_code: Some(3),
@@ -177,6 +178,7 @@ fn reads_assignments_with_other_fields() {
         addresses: Vec::new(),
         offline: Default::default(),
         has_run: false,
+        blocks_metadata: false,
     };
     let wanted = StoredTask {
         task,

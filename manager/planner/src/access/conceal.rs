@@ -1,8 +1,8 @@
 //! Removes the names of other stacks from a message for a user. Ports, routes and data are contested in the
 //! whole swarm, so decisions and nodes mention services that the user must not learn of.
 
-use crate::Store;
 use crate::gateway::Routing;
+use crate::{Store, backups};
 use std::cell::LazyCell;
 use wsw_api::access::{User, stack_of};
 use wsw_api::object::Service;
@@ -10,7 +10,7 @@ use wsw_api::object::Service;
 const HIDDEN: &str = "(hidden)";
 
 /// Replaces the services and routes of others, where the text calls them so: a service may be named like any
-/// word.
+/// word. Also replaces the place of the swarm's backups.
 pub fn conceal(view: &Store, user: &User, text: &str) -> String {
     let is_foreign =
         |service: &Service| !user.has_stack(stack_of(&service.spec.annotations.labels));
@@ -45,5 +45,5 @@ pub fn conceal(view: &Store, user: &User, text: &str) -> String {
             word
         };
     }
-    shown
+    backups::places(view).fold(shown, |text, place| backups::without_place(&text, place))
 }

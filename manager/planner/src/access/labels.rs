@@ -53,8 +53,11 @@ impl Asks<'_> {
             Id::POST_START => self.hooks(field, all, labels::POST_START),
             Id::PRE_STOP => self.hooks(field, all, labels::PRE_STOP),
             Id::ALLOW_OUTBOUND => {
-                let reaches_node = Outbound::parse(value).is_ok_and(|it| it.has_guarded_target());
-                self.privileged_if(field, reaches_node);
+                let list = Outbound::parse(value).unwrap_or_default();
+                self.privileged_if(field, list.has_local_target());
+                if list.has_metadata_target() {
+                    self.add(field, Ask::Grant(Grant::Metadata));
+                }
             }
             Id::IMAGE_MOUNT => {
                 let image = value.split(' ').next().unwrap_or_default();

@@ -5,6 +5,8 @@
 //!           labels, hosts
 //! write ──> users: the role, and the stack of the old and of the new object
 //! ```
+//! `owners` lists who owns what, and `memory` has the limit of a stack.
+//!
 //! Invariants: grants bind every writer, because a user may change a service that an administrator wrote. They
 //! are an allow list: a new field, label or write does not compile without a decision here. A refusal has no
 //! name of another stack that the request did not have.
@@ -13,17 +15,26 @@ mod asks;
 mod conceal;
 mod hosts;
 mod labels;
+mod memory;
+#[cfg(test)]
+mod memory_tests;
 mod names;
 mod needs;
+#[cfg(test)]
+mod owner_tests;
+mod owners;
 #[cfg(test)]
 mod tests;
 mod users;
 
 pub use conceal::conceal;
 pub use hosts::has_whole_host;
+pub(crate) use memory::Budgets;
 pub(crate) use names::{adopted, check_same_stack};
-pub use names::{check_free, image_rules, stack_for, untaken};
+pub use names::{check_free, stack_for, untaken};
 pub(crate) use needs::{check_network, check_service};
 pub use needs::{check_services, check_task, missing, require};
+pub use owners::{build_rules, image_rules, images_of};
+pub(crate) use owners::{is_borrowed, steers};
 pub(crate) use users::authorize;
 pub use users::check_repository;

@@ -7,7 +7,7 @@
 use super::asks::Asks;
 use crate::Store;
 use std::collections::BTreeSet;
-use wsw_api::access::{self, Grant, ImageRules, Kind, Name, User, nearest_stack, stack_of};
+use wsw_api::access::{self, Grant, Kind, Name, User, nearest_stack, stack_of};
 use wsw_api::automation::STACK;
 use wsw_api::error::{Error, Result};
 use wsw_api::labels::Labels;
@@ -23,7 +23,7 @@ const RESERVED: &str = "wsw-";
 pub(super) enum Obstacle {
     /// It belongs to others.
     Foreign,
-    /// It may have data already, or stands for images of a registry. An administrator decides.
+    /// It may have data or backups already, or stands for images of a registry. An administrator decides.
     Unknown,
 }
 
@@ -75,6 +75,25 @@ impl<'a> Others<'a> {
         self.is_reserved(name) || self.used.iter().any(|used| used.overlaps(name))
     }
 
+    /// True if backups or images of others may be left under the name.
+    pub fn has_remains(&self, name: &Name) -> bool {
+        let mut left = self.view.remains().iter();
+        left.any(|(other, it)| {
+            other.kind == name.kind
+                && other.overlaps(name)
+                && it.heir.as_deref() != Some(self.stack)
+        })
+    }
+
+    /// True if another stack has a share of exactly this name, which was meant for an earlier object.
+    fn is_expected(&self, name: &Name) -> bool {
+        let is_share = |grant: &Grant| matches!(grant, Grant::Share(it) if !it.is_pattern() && it.overlaps(name));
+        let mut sharing = self.view.grants().iter();
+        self.nearest(name).is_none()
+            && !self.view.may_use(self.stack, name)
+            && sharing.any(|(_, grants)| grants.iter().any(is_share))
+    }
+
     pub fn obstacle(&self, name: &Name) -> Option<Obstacle> {
         let view = self.view;
         let is_known = |kind, other: &str| {
@@ -91,6 +110,8 @@ impl<'a> Others<'a> {
         let is_all = name.is_pattern() && name.stem().len() <= self.stack.len() + 1;
         let is_unknown = (needs_prefix && self.nearest(name).is_none())
             || is_all
+            || self.has_remains(name)
+            || self.is_expected(name)
             || volumes.any(|other| is_known(Kind::Volume, other))
             || (view.values().stores()).any(|(other, _)| is_known(Kind::Store, other));
         is_unknown.then_some(Obstacle::Unknown)
@@ -230,36 +251,4 @@ pub fn stack_for<'a>(view: &'a Store, user: &'a User, name: &Name) -> Result<&'a
             own().next().unwrap_or_default()
         ))
     })
-}
-
-/// Returns the rules for the images of a stack.
-pub fn image_rules(view: &Store, stack: &str) -> ImageRules {
-    let mut rules = ImageRules {
-        stack: stack.to_owned(),
-        stacks: view.stacks().into_iter().map(str::to_owned).collect(),
-        ..ImageRules::default()
-    };
-    for (name, owner) in view
-        .owners()
-        .iter()
-        .filter(|(name, _)| name.kind == Kind::Image)
-    {
-        match owner == stack {
-            true => rules.allowed.push(name.clone()),
-            false => rules.foreign.push(name.clone()),
-        }
-    }
-    for grant in view
-        .grants()
-        .get(stack)
-        .into_iter()
-        .flat_map(|it| it.iter())
-    {
-        match grant {
-            Grant::Share(name) => rules.allowed.push(name.clone()),
-            Grant::Registry(source) => rules.registries.push(source.clone()),
-            _ => {}
-        }
-    }
-    rules
 }

@@ -2,18 +2,18 @@
 
 use super::asks::{Ask, Asks};
 use super::hosts;
-use super::names::{Others, check_same_stack, image_rules};
+use super::memory::{self, most_tasks};
+use super::names::{Others, check_same_stack};
+use super::owners::{borrowed, image_rules, is_borrowed, wants_to_steer};
 use crate::Store;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use wsw_api::access::{self, Grant, Kind, nearest_stack, stack_of};
-use wsw_api::automation::Automation;
 use wsw_api::error::{Error, Result};
 use wsw_api::id::ServiceId;
 use wsw_api::labels::{PREFIX, STOPPED};
 use wsw_api::network::{Ipam, NetworkSpec};
-use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::{ServiceMode, ServiceSpec, TaskSpec};
 use wsw_api::subnet::Subnet;
 use wsw_api::task::Task;
@@ -43,7 +43,7 @@ fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
         asks.aliases(stack);
         add_joined(view, stack, &spec.task, &mut BTreeSet::new(), &mut all);
         for (field, ask) in asks.all {
-            let field = format!("service {}, {field}", spec.annotations.name);
+            let mut field = format!("service {}, {field}", spec.annotations.name);
             let missing = match ask {
                 Ask::Refused(why) => return Err(Error::forbidden(format!("{field}: {why}"))),
                 Ask::Image(reference) => images.missing(&reference),
@@ -52,7 +52,7 @@ fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
                 }
                 Ask::Grant(grant) => Some(grant).filter(|it| !view.is_granted(stack, it)),
                 Ask::Backups(name)
-                    if view.owner(&name) != Some(stack) && view.may_use(stack, &name) =>
+                    if is_borrowed(view, spec, &name) && view.may_use(stack, &name) =>
                 {
                     return Err(Error::forbidden(format!(
                         "{field}: only the owner of {} has labels for its backups",
@@ -69,52 +69,49 @@ fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
                 {
                     None
                 }
-                Ask::Use(name) => Some(others.grant_for(&name)),
+                Ask::Use(name) => {
+                    if name.kind == Kind::Volume && others.has_remains(&name) {
+                        field.push_str(", which gets the backups of a deleted volume");
+                    }
+                    Some(others.grant_for(&name))
+                }
             };
             if let Some(grant) = missing {
                 all.entry(grant).or_insert(field);
             }
         }
     }
-    all.extend(memory(view, stack, specs)?.map(|it| (it, "the sum of the memory limits".into())));
+    let current = Vec::from_iter(of_stack(view, stack));
+    let after = current.iter().chain(specs);
+    let after = BTreeMap::from_iter(after.map(|spec| (&spec.annotations.name, *spec)));
+    let after = Vec::from_iter(after.into_values());
+    // Without the share, the refusal is about that.
+    if all.is_empty() {
+        check_steering(view, specs, (&current, &after))?;
+    }
+    let memory = memory::missing(view, stack, specs, &after)?;
+    all.extend(memory.map(|it| (it, "the sum of the memory limits".into())));
     Ok(all)
 }
 
-/// Returns the limit of memory that the stack would need with these services, if it has a lower one.
-fn memory(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Option<Grant>> {
-    let mut grants = view
-        .grants()
-        .get(stack)
-        .into_iter()
-        .flat_map(|it| it.iter());
-    let Some(&Grant::Memory(limit)) = grants.find(|it| matches!(it, Grant::Memory(_))) else {
-        return Ok(None);
-    };
-    let bytes = |spec: &ServiceSpec| spec.task.resources.limits.memory_bytes;
-    if let Some(spec) = specs.iter().find(|spec| bytes(spec) == 0) {
-        return Err(Error::forbidden(format!(
-            "service {} needs a memory limit, because stack {stack} has one",
-            spec.annotations.name
-        )));
+/// Refuses a write after which labels of a stack would give a standby to the volume of another, or move it.
+fn check_steering(
+    view: &Store,
+    written: &[&ServiceSpec],
+    (before, after): (&[&ServiceSpec], &[&ServiceSpec]),
+) -> Result<()> {
+    for spec in after.iter().filter(|spec| wants_to_steer(spec)) {
+        let is_news = || written.contains(spec) || borrowed(view, spec, before).is_none();
+        if let Some(name) = borrowed(view, spec, after).filter(|_| is_news()) {
+            return Err(Error::forbidden(format!(
+                "service {}: its volumes stay on one node with {} {}, and only the owner of that has labels for a standby, a failover or a move",
+                spec.annotations.name,
+                name.kind.as_str(),
+                name.name
+            )));
+        }
     }
-    let all = of_stack(view, stack).chain(specs.iter().copied());
-    let by_name: BTreeMap<_, _> = all.map(|spec| (&spec.annotations.name, spec)).collect();
-    let each = (by_name.values()).map(|spec| bytes(spec).saturating_mul(most_tasks(view, spec)));
-    let sum = each.fold(0, u64::saturating_add);
-    Ok((sum > limit).then_some(Grant::Memory(sum)))
-}
-
-fn most_tasks(view: &Store, spec: &ServiceSpec) -> u64 {
-    let labels = &spec.annotations.labels;
-    let scaled = Automation::of_stored(labels)
-        .scale
-        .map_or(0, |rule| rule.max.into());
-    match spec.mode {
-        _ if is_stopped(labels) => 0,
-        ServiceMode::Replicated { replicas } => replicas.max(scaled),
-        ServiceMode::ReplicatedJob { max_concurrent, .. } => max_concurrent,
-        ServiceMode::Global | ServiceMode::GlobalJob => view.node_count() as u64,
-    }
+    Ok(())
 }
 
 fn of_stack<'a>(view: &'a Store, stack: &'a str) -> impl Iterator<Item = &'a ServiceSpec> {
@@ -262,7 +259,10 @@ fn add_running(view: &Store, stack: &str, task: &Task, seen: &mut Seen, all: &mu
     };
     for (field, ask) in Asks::of(view, &spec).all {
         let grant = match ask {
-            Ask::Grant(grant @ (Grant::Privileged | Grant::Bind { .. } | Grant::Share(_))) => grant,
+            Ask::Grant(
+                grant
+                @ (Grant::Privileged | Grant::Metadata | Grant::Bind { .. } | Grant::Share(_)),
+            ) => grant,
             Ask::Use(name) if !view.may_use(stack, &name) => Grant::Share(name),
             // An unknown label has no effect, but a placeholder may be any path.
             Ask::Refused(_) if !field.starts_with("label ") => Grant::Privileged,

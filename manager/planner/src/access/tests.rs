@@ -9,7 +9,7 @@ use wsw_api::id::{ServiceId, UserId};
 use wsw_api::payload::{PayloadKind, VERSION_OF};
 use wsw_api::spec::{ServiceMode, ServiceSpec};
 
-fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
+pub(super) fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
     let add = flags
         .iter()
         .map(|(flag, it)| Grant::parse(flag, it).unwrap());
@@ -18,14 +18,14 @@ fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
     world.write(write).unwrap();
 }
 
-fn world() -> World {
+pub(super) fn world() -> World {
     let mut world = World::latest(1);
     grant(&mut world, "shop", &[("host", "*.example.com")]);
     grant(&mut world, "blog", &[("host", "www.example.com/blog")]);
     world
 }
 
-fn user(world: &mut World, role: Role) -> User {
+pub(super) fn user(world: &mut World, role: Role) -> User {
     let stacks = (role != Role::Admin).then(|| "shop".to_owned());
     let user = User {
         id: UserId::from_bytes([role as u8 + 1; 16]),
@@ -46,13 +46,13 @@ fn refusal(world: &mut World, user: &User, write: Write) -> String {
     result.err().map(|it| it.message).unwrap_or_default()
 }
 
-fn service(stack: &str, name: &str) -> ServiceSpec {
+pub(super) fn service(stack: &str, name: &str) -> ServiceSpec {
     let mut spec = spec(&format!("{stack}_{name}"), 1);
     spec.annotations.labels.insert(STACK.into(), stack.into());
     spec
 }
 
-fn create(spec: ServiceSpec) -> Write {
+pub(super) fn create(spec: ServiceSpec) -> Write {
     let spec = Box::new(spec);
     Write::CreateService { spec }
 }
@@ -255,4 +255,28 @@ fn a_user_sees_nothing_of_other_stacks() {
         ),
         "used by service '(hidden)' and service shop_web"
     );
+}
+
+#[test]
+fn the_metadata_service_needs_a_grant() {
+    let mut world = world();
+    let [own, free] = ["shop", "old"].map(|stack| world.create(service(stack, "web")));
+    assert!(world.store.blocks_metadata(&own) && !world.store.blocks_metadata(&free));
+    let guest = |list: &str| {
+        let mut spec = service("shop", "guest");
+        let labels = &mut spec.task.container.labels;
+        labels.insert("wsw.wasm.allow-outbound".into(), list.into());
+        spec
+    };
+    let refusal = |world: &World, list| {
+        let checked = check_services(&world.store, "shop", &[&guest(list)]);
+        checked.err().map(|it| it.message).unwrap_or_default()
+    };
+    for list in ["169.254.169.254:80", "[fd00:ec2::254]", "100.100.100.200"] {
+        assert!(refusal(&world, list).ends_with("shop --metadata"), "{list}");
+    }
+    grant(&mut world, "shop", &[("metadata", "")]);
+    assert!(!world.store.blocks_metadata(&own));
+    assert_eq!(refusal(&world, "169.254.169.254:80"), "");
+    assert!(refusal(&world, "127.0.0.1").ends_with("shop --privileged"));
 }

@@ -146,6 +146,7 @@ pub(super) fn change_grants(
                     "{grant}: stack {other} has this grant; revoke it there, or grant a path below it"
                 )));
             }
+            (Grant::Metadata, _) => view.require(Feature::Owners)?,
             (Grant::Memory(_), _) => grants.retain(|it| !matches!(it, Grant::Memory(_))),
             _ => {}
         }

@@ -341,6 +341,7 @@ impl AssignmentSet {
             offline,
             has_run: task.status.state >= TaskState::Running
                 && crate::volumes::has_claims(view, task),
+            blocks_metadata: view.blocks_metadata(&task.service),
         });
     }
 

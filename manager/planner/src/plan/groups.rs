@@ -5,7 +5,7 @@
 use super::filter::Pipeline;
 use super::nodes::{Row, takes_tasks};
 use crate::volumes::{Mounted, node_name};
-use crate::{Store, joins, kept};
+use crate::{Store, access, joins, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
@@ -56,6 +56,7 @@ impl<'a> Groups<'a> {
         };
         let root = joins::root(view, service);
         let is_single = joins::is_joined(view, root) && view.replicas(root) <= 1;
+        let steers = access::steers(view, &service.spec);
         for slot in mounted.slots() {
             let key = (root.id, if is_single { 1 } else { slot });
             let (services, claims) = self.slots.entry(key).or_default();
@@ -63,7 +64,7 @@ impl<'a> Groups<'a> {
             for (claim, places) in mounted.labelled(slot) {
                 claims.push(claim);
                 self.by_volume.entry(&claim.name).or_default().insert(key);
-                if let Some(own) = StandbySettings::read(&places) {
+                if let Some(own) = StandbySettings::read(&places).filter(|_| steers) {
                     let known = self.wanted.entry(&claim.name).or_insert(own);
                     *known = known.and(own);
                 }

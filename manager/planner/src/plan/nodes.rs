@@ -6,6 +6,7 @@
 
 use super::generic::{Claim, Free};
 use crate::Store;
+use crate::access::Budgets;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::generic::GenericReservation;
@@ -172,6 +173,7 @@ impl<'a> Row<'a> {
 /// All nodes, ordered by id.
 pub(super) struct Table<'a> {
     pub(super) rows: Vec<Row<'a>>,
+    pub(super) budgets: Budgets<'a>,
 }
 
 impl<'a> Table<'a> {
@@ -196,6 +198,7 @@ impl<'a> Table<'a> {
         });
         Self {
             rows: rows.collect(),
+            budgets: Budgets::new(view),
         }
     }
 

@@ -1,12 +1,13 @@
 //! Overlap: with `start-first`, the new task of a slot starts while the old one runs.
 //!
 //! Owns: the decision whether a node has room for both. Host-mode ports, the maximum number of
-//! replicas per node and a full network can rule that out for ever; then the old task stops first, if
-//! that makes room.
+//! replicas per node, a full network and the memory of a stack can rule that out for ever; then the old
+//! task stops first, if that makes room.
 
 use super::addresses::full_networks;
 use super::nodes::takes_tasks;
 use super::work::Work;
+use crate::access::Budgets;
 use std::sync::Arc;
 use wsw_api::id::{NetworkId, NodeId};
 use wsw_api::spec::{PortConfig, PublishMode};
@@ -30,6 +31,8 @@ pub(super) struct Room {
     of_slots: Option<Overlap>,
     /// True if new tasks can only have the addresses of those that they replace.
     needs_old_addresses: Option<bool>,
+    /// The same for the memory that the stack is granted.
+    needs_old_memory: Option<bool>,
     /// Reason why tasks stop before their successors start.
     pub(super) obstacle: Option<Obstacle>,
 }
@@ -79,7 +82,11 @@ impl Room {
         let needs_old_addresses = *self
             .needs_old_addresses
             .get_or_insert_with(|| needs_old_addresses(work));
-        let shortage = needs_old_addresses.then_some(Obstacle::Addresses);
+        let needs_old_memory = *self.needs_old_memory.get_or_insert_with(|| {
+            (work.template).is_some_and(|template| Budgets::is_exhausted(work.view, template))
+        });
+        let shortage = (needs_old_addresses.then_some(Obstacle::Addresses))
+            .or(needs_old_memory.then_some(Obstacle::Memory));
         let mut obstacle = None;
         for node in nodes {
             if !work.fits(node) {
@@ -108,6 +115,8 @@ pub(super) enum Obstacle {
     Replicas,
     /// A network of the service has no free address, on any node.
     Addresses,
+    /// The tasks of the stack have all the memory that it is granted.
+    Memory,
 }
 
 impl Obstacle {
@@ -135,7 +144,7 @@ impl Obstacle {
     /// the task's own node, which may be paused.
     fn ends_with(self, work: &Work<'_>, task: &Task) -> bool {
         let node = task.node.and_then(|node| work.view.node(&node));
-        self == Self::Addresses || node.is_some_and(|node| takes_tasks(node))
+        matches!(self, Self::Addresses | Self::Memory) || node.is_some_and(|node| takes_tasks(node))
     }
 }
 
@@ -147,6 +156,7 @@ impl std::fmt::Display for Obstacle {
                 f.write_str("the maximum of replicas is reached on all suitable nodes")
             }
             Self::Addresses => f.write_str("a network has no free address"),
+            Self::Memory => f.write_str("the stack has no memory left for a second task"),
         }
     }
 }

@@ -134,6 +134,7 @@ fn place_service<'a>(
         return unfit;
     }
     let shortage = addresses.shortage(&batch.template.spec.networks);
+    let shortage = shortage.or_else(|| table.budgets.shortage(batch.template));
     let text = shortage.unwrap_or_else(|| {
         let text = filter::explain(&batch.failures(table), batch.cause(table));
         text.into()
@@ -342,15 +343,19 @@ impl<'t> Batch<'t> {
         addresses: &mut Addresses<'_>,
     ) -> Result<Spot, Arc<str>> {
         let networks = &self.template.spec.networks;
-        if let Some(shortage) = addresses.shortage(networks) {
+        let shortage = addresses.shortage(networks);
+        if let Some(shortage) = shortage.or_else(|| table.budgets.shortage(self.template)) {
             return Err(shortage);
         }
         match self.add(node, table) {
-            Ok(claim) => Ok(Spot {
-                node,
-                claim,
-                addresses: addresses.take(networks),
-            }),
+            Ok(claim) => {
+                table.budgets.take(self.template);
+                Ok(Spot {
+                    node,
+                    claim,
+                    addresses: addresses.take(networks),
+                })
+            }
             Err(filter) => Err(filter.explain(1, self.cause_on(node, table)).into()),
         }
     }
@@ -410,7 +415,8 @@ impl<'t> Batch<'t> {
         addresses: &mut Addresses<'_>,
     ) -> Option<Spot> {
         let networks = &self.template.spec.networks;
-        if addresses.shortage(networks).is_some() {
+        if addresses.shortage(networks).is_some() || table.budgets.shortage(self.template).is_some()
+        {
             return None;
         }
         let Self {
@@ -437,6 +443,7 @@ impl<'t> Batch<'t> {
                 .then(|| Key::new(*packs, failed, *copies, row, at))
         });
         let row = table.rows.get(taken?)?;
+        table.budgets.take(self.template);
         Some(Spot {
             node: row.node.id,
             claim,

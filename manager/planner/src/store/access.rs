@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::access::{Access, Grant, Grants, Kind, Name, User, stack_of};
 use wsw_api::error::{Error, Result};
-use wsw_api::id::UserId;
+use wsw_api::id::{ServiceId, UserId};
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::Time;
@@ -56,6 +56,21 @@ impl Store {
     pub fn is_granted(&self, stack: &str, wanted: &Grant) -> bool {
         let mut own = self.grants.get(stack).into_iter().flat_map(|it| it.iter());
         own.any(|grant| grant.covers(wanted))
+    }
+
+    /// Returns the limit of the sum of a stack's memory limits.
+    pub fn memory_grant(&self, stack: &str) -> Option<u64> {
+        self.grants.get(stack)?.iter().find_map(|it| match it {
+            Grant::Memory(bytes) => Some(*bytes),
+            _ => None,
+        })
+    }
+
+    /// True if the tasks of a service are kept from the metadata service of a cloud.
+    pub(crate) fn blocks_metadata(&self, service: &ServiceId) -> bool {
+        let service = self.service(service);
+        let stack = service.and_then(|it| stack_of(&it.spec.annotations.labels));
+        (self.guarded(stack)).is_some_and(|stack| !self.is_granted(stack, &Grant::Metadata))
     }
 
     /// Returns a copy in which a stack has no limits.
@@ -135,8 +150,7 @@ impl Store {
             Some(grants) => drop(self.grants.insert(stack.to_owned(), grants.clone())),
             None => {
                 self.grants.remove(stack);
-                let others = self.owners.clone().into_iter();
-                self.owners = others.filter(|(_, owner)| owner != stack).collect();
+                self.end_stack(stack);
             }
         }
     }

@@ -172,7 +172,7 @@ impl Store {
             Change::SetSwarmBackups(new) => self.swarm_backups.clone_from(new),
             Change::SetUsers(rows) => set_rows(&mut self.users, rows),
             Change::SetGrants(stack, grants) => self.set_grants(stack, grants.as_ref(), touched),
-            Change::SetOwners(rows) => set_rows(&mut self.owners, rows),
+            Change::SetOwners(rows) => self.set_owners(rows),
             Change::SetAccess(new) => self.access = Some(new.clone()),
             Change::SetSource(stack, new) => self.set_source(stack, new.as_ref(), touched),
             Change::SetFollowed(rows) => self.set_followed(rows),
@@ -322,6 +322,9 @@ impl Store {
             service.meta = self.stamp(None);
             service.vips = Vec::new();
         }
+        if service.pending_delete {
+            self.leave_images(&service);
+        }
         self.index_service(&service);
         touched.services.insert(service.id);
         self.services.insert(service.id, Arc::new(service));
@@ -352,6 +355,7 @@ impl Store {
         self.forget_failures(id);
         if let Some(old) = self.services.remove(id) {
             self.unindex_service(&old);
+            self.leave_images(&old);
             self.release_vips(&old.vips, touched);
             loose.extend(templates_of(&old));
             touched.services.insert(*id);

@@ -28,6 +28,7 @@ mod nodes;
 mod pairs;
 mod payload;
 mod releases;
+mod remains;
 mod restricted;
 mod routes;
 mod scale;
@@ -63,7 +64,7 @@ use imbl::{OrdMap, OrdSet, Vector};
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use wsw_api::access::{Access, Grants, Name, User};
+use wsw_api::access::{Access, Grants, Name, Remains, User};
 use wsw_api::alert::Alert;
 use wsw_api::automation::Automation;
 use wsw_api::automation::Scale;
@@ -166,6 +167,7 @@ pub struct Store {
     users: OrdMap<UserId, Arc<User>>,
     grants: OrdMap<String, Arc<Grants>>,
     owners: OrdMap<Name, String>,
+    remains: OrdMap<Name, Remains>,
     access: Option<Arc<Access>>,
     sources: OrdMap<String, Arc<Source>>,
     followed: OrdMap<ServiceId, Arc<Followed>>,

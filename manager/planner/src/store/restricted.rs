@@ -5,13 +5,15 @@
 //! Never: the basis of a decision. Names, ports and addresses of other stacks look free in it.
 
 use super::{ChangeSet, Store};
+use crate::backups::{self, COPY_OF, HIDDEN_PLACE};
 use std::sync::Arc;
 use wsw_api::access::{Grant, Kind, Name, User, stack_of};
 use wsw_api::gateway::settings::CONFIG;
-use wsw_api::labels::Labels;
+use wsw_api::labels::{BACKUP_SECRET, BACKUP_TO, Labels};
 use wsw_api::object::{Cluster, Service, Suspensions};
 use wsw_api::payload::PayloadKind;
 use wsw_api::trust::JoinTokens;
+use wsw_api::volume::VolumeClaim;
 
 impl Store {
     /// Returns the part of the state that a user may read.
@@ -77,7 +79,7 @@ impl Store {
             unlock_key: None,
             rotation: None,
             suspended: Suspensions::default(),
-            ..cluster.clone()
+            ..without_place(cluster)
         });
         let mut seen = Self {
             index: self.index,
@@ -139,12 +141,46 @@ impl Store {
             .volume_claims()
             .filter(|it| is_own(Kind::Volume, &it.name))
         {
-            self.set_volume_claim(&claim.name, Some(claim.clone()), &mut touched);
+            let mut seen = claim.clone();
+            for place in backups::places(whole) {
+                hide_place(Arc::make_mut(&mut seen), place);
+            }
+            self.set_volume_claim(&claim.name, Some(seen), &mut touched);
         }
         for (node, strays) in &whole.strays {
             let own = strays.iter().filter(|it| is_own(Kind::Volume, &it.name));
             self.set_strays(*node, &own.cloned().collect::<Vec<_>>(), &mut touched);
         }
         self.values = whole.values.only(|store| is_own(Kind::Store, store));
+    }
+}
+
+/// Returns the swarm's settings without the place and the secret of its backups. The labels stay, since they
+/// decide whether a volume has a schedule.
+fn without_place(cluster: &Cluster) -> Cluster {
+    let mut cluster = cluster.clone();
+    for (label, value) in &mut cluster.spec.annotations.labels {
+        match label.as_str() {
+            BACKUP_TO | COPY_OF => HIDDEN_PLACE.clone_into(value),
+            BACKUP_SECRET => "(hidden)".clone_into(value),
+            _ => {}
+        }
+    }
+    cluster
+}
+
+/// Removes a place of the swarm's backups from the repositories and the messages of a claim.
+fn hide_place(claim: &mut VolumeClaim, place: &str) {
+    let own = &mut *claim.backups;
+    let restore = claim.moving.as_mut().and_then(|it| it.restore.as_mut());
+    let repositories = (own.last.iter_mut().map(|it| &mut it.0))
+        .chain(own.running.iter_mut().map(|it| &mut it.repository))
+        .chain(restore.map(|it| &mut it.0));
+    let failures = own.failure.iter_mut().chain(&mut claim.failed_move);
+    let texts = (repositories.map(|it| &mut it.url))
+        .chain(failures.map(|it| &mut it.reason))
+        .chain(&mut own.warning);
+    for text in texts {
+        *text = backups::without_place(text, place);
     }
 }

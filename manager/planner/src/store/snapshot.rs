@@ -6,7 +6,7 @@ use super::{ChangeSet, Failures, Store};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
-use wsw_api::access::{Access, Grants, Name, User};
+use wsw_api::access::{Access, Grants, Name, Remains, User};
 use wsw_api::alert::Alert;
 use wsw_api::automation::Scale;
 use wsw_api::entry::Outcome;
@@ -108,6 +108,9 @@ pub struct Snapshot {
     pub followed: Vec<(ServiceId, Arc<Followed>)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<(IpAddr, Holder)>,
+    /// From the thirteenth feature level on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remains: Vec<(Name, Remains)>,
 }
 
 impl Store {
@@ -170,6 +173,7 @@ impl Store {
             users: self.users.values().cloned().collect(),
             grants: self.grants.clone().into_iter().collect(),
             owners: self.owners.clone().into_iter().collect(),
+            remains: self.remains.clone().into_iter().collect(),
             access: self.access.clone(),
             sources: self.sources().cloned().collect(),
             followed: self.followed.clone().into_iter().collect(),
@@ -205,6 +209,7 @@ impl Store {
                 .collect(),
             grants: snapshot.grants.into_iter().collect(),
             owners: snapshot.owners.into_iter().collect(),
+            remains: snapshot.remains.into_iter().collect(),
             access: snapshot.access,
             sources: (snapshot.sources.into_iter())
                 .map(|own| (own.stack.clone(), own))

@@ -127,7 +127,12 @@ impl Store {
         }
         self.moving_volumes.remove(name);
         self.replicated_volumes.remove(name);
-        let Some(new) = new else { return };
+        let Some(new) = new else {
+            if let Some(old) = old {
+                self.leave_backups(&old);
+            }
+            return;
+        };
         for node in new.nodes() {
             let names = self.volumes_by_node.entry(node).or_default();
             names.insert(name.to_owned());

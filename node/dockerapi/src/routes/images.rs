@@ -183,6 +183,9 @@ fn syntax() -> ApiError {
 async fn find(call: &Call) -> Result<Image, ApiError> {
     let mut image = found(&call.name, call.backend.image(&call.name).await)?;
     if call.restricted().is_some() {
+        let usable = super::ownership::check_image(call, None).await;
+        usable
+            .map_err(|_| ApiError::not_found(format!("No such image: {}", with_tag(&call.name))))?;
         // Another stack may have a name for the same image.
         let is_asked = |name: &String| Name::of_image(name) == Name::of_image(&call.name);
         image.tags.retain(is_asked);

@@ -1,29 +1,39 @@
-//! Gives new objects their stack: a label, or a record of the name.
+//! Gives new objects their stack: a label, or a record of the name. The planner's `access::owners` has the rules.
 //!
-//! Invariant: the state does not know the volumes that nodes have made by themselves, so they are asked before a
-//! stack takes a name. If one does not answer, only a name that begins with the stack's is taken.
+//! Invariant: the state does not know all that stands behind a name, so nodes, repositories and registries are
+//! asked before a stack gets one. If a node does not answer, only a name that begins with the stack's is taken.
 
 use super::releases::data;
 use crate::audit::{Origin, Trail};
 use crate::backend::Backend;
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::resolve;
 use crate::rule::Object;
+use futures_util::{StreamExt, future, stream};
 use http::StatusCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wsw_api::Error;
-use wsw_api::access::{BuildRules, Grant, Kind, Name, User, nearest_stack, stack_of};
+use std::time::Duration;
+use wsw_api::access::{Grant, Kind, Name, User, nearest_stack, stack_of};
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::entry::Outcome;
 use wsw_api::id::UserId;
+use wsw_api::labels::ONE_OFF;
 use wsw_api::payload::VERSION_OF;
+use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::{Annotations, ServiceSpec};
 use wsw_api::volume::data::Data;
+use wsw_api::{Error, host_labels};
 use wsw_builder::Options;
 use wsw_planner::release::data::Answer;
-use wsw_planner::{Store, access, release};
+use wsw_planner::{Store, access, backups, release};
+
+/// Requests to repositories and registries at a time.
+const LOOKUPS: usize = 4;
+/// Longest wait for the list of a repository's snapshots.
+const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Gives a new object without a stack that of its earlier version, or of its user. Names it in the audit log.
 pub fn label(call: &Call, kind: Kind, annotations: &mut Annotations) -> Result<(), ApiError> {
@@ -45,7 +55,43 @@ pub fn label(call: &Call, kind: Kind, annotations: &mut Annotations) -> Result<(
     Ok(())
 }
 
-/// Returns those of the names that no node has a volume by.
+/// The same for a service. A one-off task is bound by the grants of its original.
+pub fn label_service(call: &Call, spec: &mut ServiceSpec) -> Result<(), ApiError> {
+    let original = spec.task.container.labels.get(ONE_OFF);
+    if let Some((original, state)) = original.zip(call.backend.local_state()) {
+        let stack = state.guarded(state.owner(&Name::new(Kind::Service, original.as_str())));
+        if let Some(stack) = stack.filter(|it| {
+            call.restricted()
+                .is_none_or(|user| user.has_stack(Some(it)))
+        }) {
+            let label = spec.annotations.labels.entry(STACK.to_owned());
+            label.or_insert_with(|| stack.to_owned());
+        }
+    }
+    label(call, Kind::Service, &mut spec.annotations)
+}
+
+/// True if the swarm's repository has snapshots by the name of a volume. It knows those that are older than the
+/// state's records: of an earlier version, or from after the backup that the swarm was restored from.
+async fn has_snapshots(call: &Call, whole: &Store, stack: &str, name: &Name) -> bool {
+    let is_heir = (whole.remains().get(name)).is_some_and(|it| it.heir.as_deref() == Some(stack));
+    let listed = async {
+        let repository = backups::repository(whole, &name.name, None, None).ok()?;
+        let secret = backups::secret(whole, &repository).ok()?.clone();
+        let node = resolve::node(whole, &*call.backend, "self").ok()?.id;
+        let listing = call.backend.volume_snapshots(node, repository.url, secret);
+        tokio::time::timeout(REPOSITORY_TIMEOUT, listing)
+            .await
+            .ok()?
+            .ok()
+    };
+    name.kind == Kind::Volume
+        && !name.is_pattern()
+        && !is_heir
+        && listed.await.is_some_and(|all| !all.is_empty())
+}
+
+/// Returns those of the names that no node has a volume by, and the swarm's repository no snapshots.
 async fn unused(call: &Call, whole: &Store, stack: &str, mut names: Vec<Name>) -> Vec<Name> {
     let volumes = names.iter().filter(|name| name.kind == Kind::Volume);
     let asked: BTreeSet<Data> = volumes.map(|it| Data::Volume(it.name.clone())).collect();
@@ -70,7 +116,91 @@ async fn unused(call: &Call, whole: &Store, stack: &str, mut names: Vec<Name>) -
         name.kind != Kind::Volume
             || ((is_complete || name.has_prefix(stack)) && !found.iter().any(|it| name.covers(it)))
     });
-    names
+    let checks = names.into_iter().map(|name| async move {
+        (!has_snapshots(call, whole, stack, &name).await).then_some(name)
+    });
+    let checked = stream::iter(Vec::from_iter(checks)).buffered(LOOKUPS);
+    checked.filter_map(future::ready).collect().await
+}
+
+/// Refuses the images of a user's services that are new to their stack, unless it may use them. Each service
+/// comes with the login of the request; without one, its stored login counts.
+pub async fn check_images(
+    call: &Call,
+    whole: &Store,
+    stack: &str,
+    services: Vec<(&ServiceSpec, Option<RegistryAuth>)>,
+) -> Result<(), ApiError> {
+    // The planner refuses the services of other stacks, and the names that need a grant.
+    if !call
+        .restricted()
+        .is_some_and(|it| it.has_stack(Some(stack)))
+    {
+        return Ok(());
+    }
+    let (rules, known) = (
+        access::image_rules(whole, stack),
+        access::images_of(whole, stack),
+    );
+    let mut new = Vec::new();
+    for (spec, given) in services {
+        let current = whole.service_by_name(&spec.annotations.name);
+        let current = current.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack));
+        let login = given.or_else(|| whole.registry_auth(&current?.id)?.current);
+        for image in host_labels::images(&spec.task.container) {
+            let is_new = !known.contains(&image) && rules.missing(&image).is_none();
+            let wanted = (image, login.clone());
+            if is_new && !new.contains(&wanted) {
+                new.push(wanted);
+            }
+        }
+    }
+    let rules = &rules;
+    let checks = new.into_iter().map(|(image, login)| async move {
+        call.backend.image_check_use(&image, rules, login).await
+    });
+    let answers = stream::iter(Vec::from_iter(checks)).buffered(LOOKUPS);
+    let answers: Vec<_> = answers.collect().await;
+    Ok(answers.into_iter().collect::<Result<(), _>>()?)
+}
+
+/// The same for one service.
+pub async fn check_service_images(
+    call: &Call,
+    spec: &ServiceSpec,
+    login: Option<RegistryAuth>,
+) -> Result<(), ApiError> {
+    match stack_of(&spec.annotations.labels).filter(|_| call.restricted().is_some()) {
+        Some(stack) => {
+            check_images(
+                call,
+                &call.backend.view().await?,
+                stack,
+                vec![(spec, login)],
+            )
+            .await
+        }
+        None => Ok(()),
+    }
+}
+
+/// Refuses the image in the path of a user's request, unless one of the user's stacks may use it.
+pub async fn check_image(call: &Call, login: Option<RegistryAuth>) -> Result<(), Error> {
+    let Some(user) = call.restricted() else {
+        return Ok(());
+    };
+    let (whole, image) = (call.backend.view().await?, &call.name);
+    let mut answer = Err(Error::not_found(format!("No such image: {image}")));
+    for stack in &user.stacks {
+        let rules = access::image_rules(&whole, stack);
+        if answer.is_err() && rules.missing(image).is_none() {
+            answer = match access::images_of(&whole, stack).contains(image) {
+                true => Ok(()),
+                false => (call.backend.image_check_use(image, &rules, login.clone())).await,
+            };
+        }
+    }
+    answer
 }
 
 /// Returns the write with which a stack takes the new volumes and stores of its services, if there are any.
@@ -137,7 +267,7 @@ pub async fn take(call: &Call, whole: &Store, name: Name) -> Result<(), ApiError
         let stack = stack.to_owned();
         call.write(Write::TakeNames { stack, names }).await?;
     } else if call.restricted().is_some() {
-        let why = "a node has such a volume, or does not answer";
+        let why = "such a volume or its backups exist, or a node does not answer";
         access::require(whole, stack, why, Grant::Own(name))?;
     }
     Ok(())
@@ -185,11 +315,7 @@ pub async fn confine_build(
     }
     let mut names: Vec<Name> = options.names.iter().map(|it| Name::of_image(it)).collect();
     let stack = stack_of_build(&whole, &user, &names)?;
-    options.rules = Some(BuildRules {
-        images: access::image_rules(&whole, stack),
-        is_privileged: whole.is_granted(stack, &Grant::Privileged),
-        is_unattended: user.is_source(),
-    });
+    options.rules = Some(access::build_rules(&whole, stack, user.is_source()));
     names.retain(|name| whole.owner(name) != Some(stack));
     if !names.is_empty() {
         let stack = stack.to_owned();

@@ -10,7 +10,6 @@ use crate::names;
 use crate::resolve;
 use crate::routes::{gateway, hidden_passwords, ownership, payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
-use wsw_api::access::Kind;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::feature::Feature;
@@ -99,11 +98,12 @@ pub async fn create(mut call: Call) -> Answer {
         spec.annotations.name =
             names::choose(rand::random(), |name| store.service_by_name(name).is_some());
     }
-    ownership::label(&call, Kind::Service, &mut spec.annotations)?;
+    ownership::label_service(&call, &mut spec)?;
     hidden_passwords::of_new_service(&call, &mut spec.task).await?;
     changed_settings::check(&spec, None)?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
+    ownership::check_service_images(&call, &spec, auth.clone()).await?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
     if let Ok(image) = call.backend.image(&spec.task.container.image).await {
@@ -185,6 +185,7 @@ pub async fn update(mut call: Call) -> Answer {
             )));
         }
     };
+    ownership::check_service_images(&call, &spec, auth.clone()).await?;
     let has_new_image = spec.task.container.image != current.spec.task.container.image;
     if has_new_image && rollback == Rollback::No {
         check_image(&call, &spec.task, auth.as_ref()).await?;

@@ -193,6 +193,7 @@ pub async fn save_all(call: Call) -> Answer {
 
 /// `GET /distribution/{name}/json`: returns the digest to which the CLI pins a service's image.
 pub async fn distribution(call: Call) -> Answer {
+    super::ownership::check_image(&call, auth(&call.headers, &call.name)?).await?;
     call::ok(&image::distribution(
         &call
             .backend

@@ -160,6 +160,15 @@ impl ImageStore for Fixture {
         Ok(stream::iter([pushed, layer, last]).boxed())
     }
 
+    async fn image_check_use(
+        &self,
+        _reference: &str,
+        _rules: &wsw_api::access::ImageRules,
+        _auth: Option<RegistryAuth>,
+    ) -> Result<()> {
+        Ok(())
+    }
+
     async fn image_look(
         &self,
         reference: &str,

@@ -344,6 +344,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         labelled: None,
         joined: Default::default(),
         networks: Vec::new(),
+        blocks_metadata: process.blocks_metadata,
         standalone: Some(Arc::new(standalone)),
     }
 }

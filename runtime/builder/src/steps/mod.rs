@@ -313,7 +313,7 @@ impl Session {
                 if let Some(known) = self.images.get(&key) {
                     return Ok(known.clone());
                 }
-                self.check_image(name)?;
+                self.check_image(name).await?;
                 let pull = self.build.options.pull;
                 let found = self.host.base(name, platform, pull, &self.client).await?;
                 let state = self.of_stack(State::of_image(found)?);

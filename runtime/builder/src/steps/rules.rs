@@ -1,4 +1,4 @@
-//! Limits of a user's build: its base images, its network and downloads, and a cache of its stack's own.
+//! Limits of a user's build: its base images, its network, memory and downloads, and a cache of its stack's own.
 //!
 //! Invariant: a step can give any result, such as a package with a back door. So no key of the cache and no
 //! cache mount is shared between stacks.
@@ -6,7 +6,9 @@
 use super::{Session, State};
 use crate::Error;
 use crate::files::Hasher;
+use tokio::sync::OwnedMutexGuard;
 use wsw_api::access::{self, BuildRules, Grant};
+use wsw_api::spec::Resources;
 
 impl Session {
     fn rules(&self) -> Option<&BuildRules> {
@@ -36,10 +38,33 @@ impl Session {
         })
     }
 
-    pub(super) fn check_image(&self, name: &str) -> Result<(), Error> {
+    pub(super) async fn check_image(&self, name: &str) -> Result<(), Error> {
         self.refuse(&format!("the image {name}"), |rules| {
             rules.images.missing(name)
-        })
+        })?;
+        match self.rules() {
+            Some(rules) => (self.host.check_base(name, &rules.images, &self.client)).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(super) fn blocks_metadata(&self) -> bool {
+        (self.rules()).is_some_and(|rules| !rules.reaches_metadata && !rules.is_privileged)
+    }
+
+    /// Returns the limits of a step. It has at most the memory of its stack.
+    pub(super) fn limits(&self) -> Resources {
+        let mut limits = self.build.options.limits;
+        let asked = Some(limits.memory_bytes).filter(|bytes| *bytes > 0);
+        let granted = self.rules().and_then(|rules| rules.memory_bytes);
+        limits.memory_bytes = asked.into_iter().chain(granted).min().unwrap_or(0);
+        limits
+    }
+
+    /// Waits for the running step of a stack with a limit of memory: each build would have all of it.
+    pub(super) async fn lock_memory(&self) -> Option<OwnedMutexGuard<()>> {
+        let rules = self.rules().filter(|rules| rules.memory_bytes.is_some())?;
+        Some(self.uses.lock_step(&owner(rules)).await)
     }
 
     pub(super) fn check_network(&self, network: &str) -> Result<(), Error> {
@@ -56,7 +81,7 @@ impl Session {
     pub(super) fn of_stack(&self, mut state: State) -> State {
         if let Some(rules) = self.rules() {
             let mut key = Hasher::new(&state.key);
-            key.add(format!("stack {}", rules.images.stack).as_bytes());
+            key.add(owner(rules).as_bytes());
             state.key = key.finish();
         }
         state
@@ -64,9 +89,15 @@ impl Session {
 
     /// Returns the beginning of the ids of cache mounts.
     pub(super) fn cache_prefix(&self) -> String {
-        let stack = self.rules().map(|rules| &rules.images.stack);
-        stack
-            .map(|stack| format!("stack {stack}: "))
-            .unwrap_or_default()
+        let prefix = self.rules().map(|rules| format!("{}: ", owner(rules)));
+        prefix.unwrap_or_default()
+    }
+}
+
+/// Returns the owner of a cache. A stack does not get that of an earlier one with its name.
+fn owner(rules: &BuildRules) -> String {
+    match rules.generation {
+        0 => format!("stack {}", rules.images.stack),
+        generation => format!("stack {} ({generation})", rules.images.stack),
     }
 }

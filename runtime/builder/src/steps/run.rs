@@ -114,7 +114,8 @@ impl Session {
             hosts: options.hosts.clone(),
             shm_bytes: options.shm_bytes,
             ulimits: options.ulimits.clone(),
-            limits: options.limits,
+            limits: self.limits(),
+            blocks_metadata: self.blocks_metadata(),
             has_low_priority: options.rules.as_ref().is_some_and(|it| it.is_unattended),
         };
         let layer_key = self.uses.reserve_key(&key);
@@ -215,6 +216,7 @@ impl Session {
         process: Process,
         key: &str,
     ) -> Result<Vec<crate::host::Layer>, Error> {
+        let _permit = self.lock_memory().await;
         let command = process.arguments.join(" ");
         let container = self.host.new_container();
         self.report(Progress::Container {

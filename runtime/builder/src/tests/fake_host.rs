@@ -196,6 +196,15 @@ impl Host for FakeHost {
         Time(self.store.next.fetch_add(1, Ordering::SeqCst) * 1_000_000_000)
     }
 
+    async fn check_base(
+        &self,
+        _name: &str,
+        _rules: &wsw_api::access::ImageRules,
+        _client: &Arc<dyn Client>,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn base(
         &self,
         name: &str,

@@ -162,6 +162,7 @@ pub(super) fn tables() -> io::Result<BTreeMap<(&'static str, String), bool>> {
         let family = match message.get(HEADER) {
             Some(1) => "inet",
             Some(2) => "ip",
+            Some(7) => "bridge",
             Some(10) => "ip6",
             _ => return,
         };
@@ -173,7 +174,7 @@ pub(super) fn tables() -> io::Result<BTreeMap<(&'static str, String), bool>> {
         };
         let name = table(message).unwrap_or_default().to_owned();
         *tables.entry((family, name)).or_insert(false) |=
-            hook() == Some(&FORWARD.to_be_bytes()[..]);
+            family != "bridge" && hook() == Some(&FORWARD.to_be_bytes()[..]);
     })?;
     Ok(tables)
 }

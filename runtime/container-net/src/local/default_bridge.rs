@@ -342,7 +342,7 @@ impl DefaultBridge {
 }
 
 /// Name of a task's interface: 15 characters, the maximum.
-fn interface_name(task: TaskId) -> String {
+pub(crate) fn interface_name(task: TaskId) -> String {
     format!("veth{:.11}", hex::encode(task.as_bytes()))
 }
 

@@ -33,6 +33,7 @@ mod variables;
 
 pub use container::{BridgeMember, ContainerRecord};
 pub use default_bridge::DefaultBridge;
+pub(crate) use default_bridge::interface_name as default_veth;
 
 use crate::firewall::Firewall;
 use crate::interface::JoinWatch;

@@ -8,6 +8,7 @@ pub(crate) mod held;
 mod journal;
 mod lists;
 mod origins;
+mod provenance;
 mod removal;
 
 pub(crate) use journal::IndexFiles;
@@ -20,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use wsw_api::Time;
+use wsw_api::access::Provenance;
 use wsw_api::image::Image;
 use wsw_api::reference::{self, Reference, familiar};
 use wsw_api::runtime::{Error, Result};
@@ -37,6 +39,9 @@ struct Record {
     blobs: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     origin: Option<origins::Origin>,
+    /// Set where the other fields do not tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    provenance: Option<Provenance>,
 }
 
 impl Record {
@@ -129,6 +134,7 @@ impl Index {
             image,
             blobs,
             origin: None,
+            provenance: None,
         };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {
@@ -139,6 +145,7 @@ impl Index {
                 .extend(known.image.repo_digests.iter().cloned());
             record.blobs.extend(known.blobs.iter().cloned());
             record.origin.clone_from(&known.origin);
+            record.provenance = known.provenance;
         }
         names
             .iter()

@@ -298,6 +298,11 @@ impl Session {
         }
     }
 
+    /// True if the registry has got no login.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.credentials.is_empty()
+    }
+
     /// Credentials for an address; `None` if it is not at the registry itself.
     fn authorization_for(&self, url: &Url) -> Option<HeaderValue> {
         self.authorization()

@@ -128,6 +128,7 @@ impl Images {
             digest: top.to_owned(),
             from: SOURCE.into(),
             is_of_manager: true,
+            ..PeerName::default()
         });
         let own = self.complete_from(&source, &request, Some(&reference), top, named.as_ref());
         let (own, document) = (own.await, from.read(top).await?);

@@ -12,7 +12,7 @@
 //! registries         pull  locate  fetch  push  login  admission  declared
 //! other nodes        peers  peer_blobs  origins
 //! Wasm               code  arrivals  offers  compilations  guest_files
-//! names, removal     names  history  claims  prune
+//! names, removal     names  history  claims  prune  provenance
 //! ```
 
 mod admission;
@@ -37,6 +37,7 @@ mod origins;
 mod peer_blobs;
 mod peers;
 mod plugins;
+mod provenance;
 mod prune;
 mod pull;
 mod pull_counts;

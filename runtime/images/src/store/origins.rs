@@ -7,6 +7,7 @@
 use super::Images;
 use super::peers::Peers;
 use super::pull::shown;
+use wsw_api::access::Provenance;
 use wsw_api::reference::Reference;
 
 /// Nodes whose image is taken by its name when the registry fails.
@@ -24,6 +25,7 @@ pub struct PeerName {
     pub from: String,
     /// False if the name goes back to a worker.
     pub is_of_manager: bool,
+    pub provenance: Provenance,
 }
 
 /// Why other nodes have no image for a name.

@@ -308,6 +308,10 @@ impl Images {
                 Err(failure) if session.is_mirror => {
                     crate::registry::mirrors::skip(&reference, &failure)
                 }
+                Ok(pulled) if session.is_anonymous() => {
+                    self.mark_public(&pulled.image).await?;
+                    break pulled;
+                }
                 done => break done.map_err(named)?,
             }
         };

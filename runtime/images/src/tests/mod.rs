@@ -14,6 +14,7 @@ mod linux;
 mod names;
 mod origins;
 mod peers;
+mod provenance;
 mod push;
 mod registry;
 mod registry_faults;

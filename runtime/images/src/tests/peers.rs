@@ -79,6 +79,7 @@ impl Peers for Peer {
             digest,
             from: self.name.into(),
             is_of_manager: self.fault != Fault::Worker,
+            ..PeerName::default()
         })
     }
 

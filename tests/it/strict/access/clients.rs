@@ -104,6 +104,8 @@ fn docker_compose_and_buildx_use_the_context() {
     docker(&eve, &cached("touch /cache/x"), "build -t blog-new web").ok();
     docker(&ana, &cached("test ! -e /cache/x"), "build -t shop-web web").ok();
     let plain = "FROM eon01/infinite\nRUN true";
+    let id = team.json("/images/blog-new/json")["Id"].clone();
+    let by_id = format!("FROM {}", id.as_str().unwrap());
     for (dockerfile, line, words) in [
         (plain, "build -t eon01/infinite web", "is not of stack shop"),
         (plain, "build -t blog-app web", "is not of stack shop"),
@@ -118,6 +120,7 @@ fn docker_compose_and_buildx_use_the_context() {
             "build -t shop-x web",
             "--share image:blog-new",
         ),
+        (&by_id, "build -t shop-x web", "has no image with the ID"),
         (plain, "tag shop-web redis", "is not of stack shop"),
         (plain, "run eon01/infinite", "role admin"),
     ] {

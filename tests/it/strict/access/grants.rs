@@ -2,7 +2,8 @@
 
 use super::{STACK, Team, deploy, refused};
 use crate::harness::gateway::Kind;
-use crate::harness::{Root, for_each_kind, overlay::tun, require};
+use crate::harness::{Root, for_each_kind, overlay::tun, require, run};
+use std::process::Command;
 
 for_each_kind!(
     each_way_needs_its_grant,
@@ -31,6 +32,10 @@ const WAYS: &[(&str, &str)] = &[
     ("--container-label wsw.privileged=true", "--privileged"),
     ("--container-label wsw.pid=host", "--privileged"),
     ("--container-label wsw.wasm.loopback=true", "--privileged"),
+    (
+        "--container-label wsw.wasm.allow-outbound=169.254.169.254",
+        "--metadata",
+    ),
     (
         "--container-label wsw.pid=service:blog_web",
         "--share service:blog_web",
@@ -150,7 +155,13 @@ fn each_way_needs_its_grant(kind: Kind) {
     let id = team.json("/images/blog-app/json")["Id"].to_string();
     let file = format!("services: {{web: {{image: '{}'}}}}", &id[1..11]);
     refused(deploy(&ana, "shop", &file), "--share image:");
+    team.line("stack grant shop --registry localhost").ok();
+    let disguised = image.replace("blog-app", &format!("shop-x@{}", id.trim_matches('"')));
+    refused(ana.wsw(&disguised), "cannot get the image");
+    team.line("stack revoke shop --registry localhost").ok();
     team.line("stack grant shop --share volume:blog_data").ok();
+    let standby = "--mount src=blog_data,dst=/x -l wsw.volume.standby=10s";
+    refused(ana.wsw(&team.create("shop_web", standby)), "only the owner");
     let backups = "--mount src=blog_data,dst=/x,volume-label=wsw.volume.backup.keep=1";
     refused(ana.wsw(&team.create("shop_web", backups)), "only the owner");
     let own = team.line("stack grant shop --own volume:blog_data");
@@ -239,6 +250,37 @@ fn a_failed_release_restores_a_service_without_its_grant(kind: Kind) {
     team.line("stack revoke shop --port 8080").ok();
     refused(deploy(&ana, "shop", &file(new)), "rolled back");
     team.wait_running("shop_web", 1);
+}
+
+/// Only reads the rules: nothing is sent to these addresses.
+#[test]
+fn containers_need_a_grant_for_the_metadata_service() {
+    require!(Root);
+    let team = Team::of(1, Kind::Container);
+    let output = |line: &str| {
+        let mut words = line.split(' ');
+        run(Command::new(words.next().unwrap()).args(words)).ok()
+    };
+    let rules_of = |name: &str| {
+        team.line(&team.create(name, "")).ok();
+        team.wait_running(name, 1);
+        let line = format!("inspect -f {{{{.State.Pid}}}} {name}.1");
+        let pid = team.line(&line).ok();
+        output(&format!("nsenter -n -t {} nft list ruleset", pid.trim()))
+    };
+    let inside = rules_of("shop_web");
+    let on_node = output("nft list ruleset bridge");
+    for rules in [&inside, &on_node] {
+        for words in ["169.254.0.0/16", "fd00:ec2::/64", "udp dport 53 accept"] {
+            assert!(rules.contains(words), "{rules}");
+        }
+    }
+    team.line("stack grant blog --metadata").ok();
+    assert!(!rules_of("blog_web").contains("169.254"));
+    let (_, rest) = on_node.split_once("iifgroup != ").unwrap();
+    let group = rest.split(' ').next().unwrap();
+    let blocked = output(&format!("ip -o link show group {group}"));
+    assert_eq!(blocked.lines().count(), 1, "{blocked}");
 }
 
 #[test]

@@ -104,6 +104,7 @@ pub(super) fn assignments() -> Assignments {
         addresses: Vec::new(),
         offline: Default::default(),
         has_run: false,
+        blocks_metadata: false,
     };
     Assignments {
         gateway: Vec::new(),
@@ -273,6 +274,7 @@ pub(super) fn others() -> Vec<Form> {
             &BlobAnswer::Named {
                 digest: "sha256:00".into(),
                 tagged_at: Time(7),
+                provenance: None,
             },
         ),
         form(How::Named, "relay.opening", &opening),

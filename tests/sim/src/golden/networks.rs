@@ -184,6 +184,7 @@ pub fn assignments() -> Assignments {
         addresses: vec![address()],
         offline: Default::default(),
         has_run: false,
+        blocks_metadata: false,
     };
     Assignments {
         tasks: vec![assigned],

@@ -27,6 +27,15 @@ impl Host for SmallHost {
     async fn join(&self, images: &[String], _names: &[String]) -> Result<String, Error> {
         Ok(images.concat())
     }
+    async fn check_base(
+        &self,
+        _name: &str,
+        _rules: &wsw_api::access::ImageRules,
+        _client: &Arc<dyn Client>,
+    ) -> Result<(), Error> {
+        Ok(())
+    }
+
     async fn base(
         &self,
         name: &str,

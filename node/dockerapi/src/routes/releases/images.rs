@@ -5,10 +5,11 @@
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::routes::services;
+use crate::routes::{ownership, services};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::host_labels;
 use wsw_api::image::ImageDescriptor;
 use wsw_api::reference::name_and_digest;
 use wsw_api::registry::RegistryAuth;
@@ -166,6 +167,31 @@ fn set(service: &mut ReleasedService, image: String, platforms: &[Platform]) {
     });
     let placement = task.placement.get_or_insert_default();
     placement.platforms.get_or_insert_with(|| known.collect());
+}
+
+/// Refuses the images that the stack of a user may not use. Those of a dry run may not be built yet.
+pub(super) async fn check_use(
+    call: &Call,
+    view: &Store,
+    request: &ReleaseRequest,
+    parts: &[Arc<Part>],
+) -> Result<(), ApiError> {
+    let unbuilt = request.services().iter().filter(|it| it.unbuilt());
+    let unbuilt = Vec::from_iter(unbuilt.map(|it| it.spec().name()));
+    let parts = parts.iter().filter(|it| !unbuilt.contains(&&*it.name));
+    let mut specs =
+        Vec::from_iter(parts.filter_map(|it| Some((it.spec.as_deref()?, it.auth.clone()))));
+    // The images that hold a project's files are built, too, and then mounted by their digests.
+    if call.query.flag("dryRun") {
+        let is_pinned = |image: &String| image.contains('@');
+        specs.retain(|(spec, _)| {
+            host_labels::images(&spec.task.container)
+                .iter()
+                .skip(1)
+                .all(is_pinned)
+        });
+    }
+    ownership::check_images(call, view, &call.name, specs).await
 }
 
 /// Checks new WebAssembly images as `service create` does. Returns warnings.

@@ -120,6 +120,7 @@ pub async fn create(mut call: Call) -> Answer {
             release::try_out(&mut copy, &call.as_user(write), now, &mut rand::random)?;
         }
     }
+    images::check_use(&call, &view, &request, &trial.parts).await?;
     let mut plan = trial.plan(&view, number);
     // After a failure, a release without changes records that the stack is as it is meant to be.
     if view

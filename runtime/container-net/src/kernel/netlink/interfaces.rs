@@ -192,6 +192,11 @@ impl Socket {
         self.change(&named(name, [info]))
     }
 
+    /// Puts an interface into a group, by which rules can match it.
+    pub(crate) fn set_group(&self, name: &str, group: u32) -> io::Result<()> {
+        self.change(&named(name, [LinkAttribute::Group(group)]))
+    }
+
     /// Sets the packet size of an interface.
     pub(crate) fn set_mtu(&self, index: u32, mtu: u32) -> io::Result<()> {
         self.change(&indexed(index, [Mtu(mtu)]))

@@ -1,0 +1,139 @@
+//! Who owns what. **A thing belongs to the stack that is on record for it, never to one that can spell its name.**
+//!
+//! [`Store::owner`] reads the record, and [`Store::may_use`] adds the shares. A share allows the use of a thing,
+//! and no decision about it. A name gets an owner only while nothing stands behind it (`names`), and the record
+//! outlives its object as long as anything may (`store/remains.rs`).
+//!
+//! | thing | its record | asked by |
+//! |---|---|---|
+//! | service, network, secret, config | the stack's label, which no update changes | `users`, `needs`, `store/restricted.rs` |
+//! | task, log, event, route | those of its service, by its id | the same, `hosts`, and `dockerapi`'s guard |
+//! | release, source | the stack that it is stored under | `users` |
+//! | store, volume, its old copies and its standby | the table of owners | `names`, `users`, `store/restricted.rs` |
+//! | a volume's backups, standby, failover and moves | the same: only its owner's labels count | [`borrowed`], [`steers`] |
+//! | snapshots of a deleted volume | its owner, its remains, or else the repository | `names`, `dockerapi`'s `ownership` |
+//! | name of an image | the table of owners, or its remains | [`image_rules`] |
+//! | the image behind a tag, digest or ID | how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
+//! | cache of builds | the stack and its generation | [`build_rules`] |
+
+use super::asks::Asks;
+use crate::Store;
+use std::collections::BTreeSet;
+use wsw_api::access::{BuildRules, Grant, ImageRules, Kind, Name, stack_of};
+use wsw_api::host_labels;
+use wsw_api::spec::{Mount, ServiceSpec};
+use wsw_api::volume::settings::{StandbySettings, moves_on_drain};
+
+/// True if a stack with grants uses a volume or service that is another's.
+pub(crate) fn is_borrowed(view: &Store, spec: &ServiceSpec, name: &Name) -> bool {
+    let stack = view.guarded(stack_of(&spec.annotations.labels));
+    stack.is_some_and(|stack| match view.owner(name) {
+        Some(owner) => owner != stack,
+        None => view.is_granted(stack, &Grant::Share(name.clone())),
+    })
+}
+
+/// Returns what has to be on one node with the tasks of a service: itself, its volumes, and whom it joins.
+fn ties(view: &Store, spec: &ServiceSpec) -> Vec<Name> {
+    if spec.mode.is_global() {
+        return Vec::new();
+    }
+    let volumes = Asks::of(view, spec).names();
+    let services = (spec.task.container.joins()).chain([spec.annotations.name.as_str()]);
+    (volumes.filter(|it| it.kind == Kind::Volume))
+        .chain(services.map(|it| Name::new(Kind::Service, it)))
+        .collect()
+}
+
+/// Returns a volume or service of others that would follow the volumes of a service to another node. The tie
+/// may lead through the other services of its stack.
+pub(super) fn borrowed(view: &Store, spec: &ServiceSpec, stack: &[&ServiceSpec]) -> Option<Name> {
+    let mut unreached = Vec::from_iter(stack.iter().map(|it| ties(view, it)));
+    let mut open = ties(view, spec);
+    while let Some(name) = open.pop() {
+        let is_new = || name.kind == Kind::Service && view.service_by_name(&name.name).is_none();
+        if is_borrowed(view, spec, &name) && !is_new() {
+            return Some(name);
+        }
+        let reached = unreached.extract_if(.., |own| own.iter().any(|it| it.overlaps(&name)));
+        open.extend(reached.flatten());
+    }
+    None
+}
+
+/// True if labels of the service ask for a standby or for moves.
+pub(super) fn wants_to_steer(spec: &ServiceSpec) -> bool {
+    let own = &spec.annotations.labels;
+    let mounts = spec.task.container.mounts.iter().filter_map(Mount::labels);
+    let mut places = mounts.chain([own]).map(|labels| [labels, own]);
+    places.any(|it| StandbySettings::read(&it).is_some() || moves_on_drain(it))
+}
+
+/// True if the labels of a service decide where its volumes are. A write refuses those that would not, but a
+/// volume can get another owner later.
+pub(crate) fn steers(view: &Store, spec: &ServiceSpec) -> bool {
+    let stack = view.guarded(stack_of(&spec.annotations.labels));
+    stack.filter(|_| wants_to_steer(spec)).is_none_or(|stack| {
+        let all = Vec::from_iter(view.services_of(stack).map(|it| &*it.spec));
+        borrowed(view, spec, &all).is_none()
+    })
+}
+
+/// Returns the images that a stack has been given: those of its services and releases.
+pub fn images_of(view: &Store, stack: &str) -> BTreeSet<String> {
+    let services = view.services_of(stack);
+    let specs = services.flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
+    let parts = view.releases_of(stack).flat_map(|it| it.parts.values());
+    let specs = specs.chain(parts.filter_map(|it| it.spec.as_ref()));
+    specs
+        .flat_map(|it| host_labels::images(&it.task.container))
+        .collect()
+}
+
+/// Returns the limits of a user's build for a stack.
+pub fn build_rules(view: &Store, stack: &str, is_unattended: bool) -> BuildRules {
+    BuildRules {
+        images: image_rules(view, stack),
+        is_privileged: view.is_granted(stack, &Grant::Privileged),
+        is_unattended,
+        reaches_metadata: view.is_granted(stack, &Grant::Metadata),
+        memory_bytes: view.memory_grant(stack),
+        generation: view.generation(stack),
+    }
+}
+
+/// Returns the rules for the images of a stack.
+pub fn image_rules(view: &Store, stack: &str) -> ImageRules {
+    let mut rules = ImageRules {
+        stack: stack.to_owned(),
+        stacks: view.stacks().into_iter().map(str::to_owned).collect(),
+        ..ImageRules::default()
+    };
+    for (name, owner) in view
+        .owners()
+        .iter()
+        .filter(|(name, _)| name.kind == Kind::Image)
+    {
+        match owner == stack {
+            true => rules.allowed.push(name.clone()),
+            false => rules.foreign.push(name.clone()),
+        }
+    }
+    let left = view.remains().iter();
+    let left =
+        left.filter(|(name, it)| name.kind == Kind::Image && it.heir.as_deref() != Some(stack));
+    rules.foreign.extend(left.map(|(name, _)| name.clone()));
+    for grant in view
+        .grants()
+        .get(stack)
+        .into_iter()
+        .flat_map(|it| it.iter())
+    {
+        match grant {
+            Grant::Share(name) => rules.allowed.push(name.clone()),
+            Grant::Registry(source) => rules.registries.push(source.clone()),
+            _ => {}
+        }
+    }
+    rules
+}

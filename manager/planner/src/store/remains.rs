@@ -1,0 +1,86 @@
+//! Names that are not free although their object or owner is gone, because backups, images and the caches of
+//! builds are kept by these names.
+//!
+//! Invariant: `apply` records them by itself, so no way to remove something can forget it.
+
+use super::Store;
+use imbl::OrdMap;
+use wsw_api::access::{Kind, Name, Remains, stack_of};
+use wsw_api::feature::Feature;
+use wsw_api::host_labels;
+use wsw_api::object::Service;
+use wsw_api::volume::VolumeClaim;
+
+/// Records in every manager's memory. Beyond them, only the repository and the nodes know what is left.
+const MAX_REMAINS: usize = 100_000;
+
+impl Store {
+    /// Volumes and images, and with [`Kind::Any`] the stacks whose grants were removed.
+    pub fn remains(&self) -> &OrdMap<Name, Remains> {
+        &self.remains
+    }
+
+    /// Returns a number that tells a stack from earlier ones with its name.
+    pub fn generation(&self, stack: &str) -> u64 {
+        let ended = self.remains.get(&Name::new(Kind::Any, stack));
+        ended.map_or(0, |it| it.index)
+    }
+
+    fn leave(&mut self, name: Name, heir: Option<&str>) {
+        // The values of a store end with it.
+        let has_remains = name.kind != Kind::Store;
+        if has_remains && self.knows(Feature::Owners) && self.remains.len() < MAX_REMAINS {
+            let (heir, index) = (heir.map(str::to_owned), self.index);
+            self.remains.insert(name, Remains { heir, index });
+        }
+    }
+
+    /// Keeps the name of a deleted volume that has backups.
+    pub(super) fn leave_backups(&mut self, claim: &VolumeClaim) {
+        let (name, backups) = (Name::new(Kind::Volume, &*claim.name), &claim.backups);
+        // A backup may fail after it has made its snapshot.
+        let has_any =
+            backups.last.is_some() || backups.running.is_some() || backups.failure.is_some();
+        if has_any && self.owner(&name).is_none() {
+            self.leave(name, None);
+        }
+    }
+
+    /// Keeps the names of the images that an administrator has built for the stack of a removed service.
+    pub(super) fn leave_images(&mut self, service: &Service) {
+        let Some(stack) = stack_of(&service.spec.annotations.labels) else {
+            return;
+        };
+        let images = host_labels::images(&service.spec.task.container);
+        for name in images.iter().map(|it| Name::of_image(it)) {
+            let is_recorded = self.owner(&name).is_some() || self.remains.contains_key(&name);
+            if name.has_prefix(stack) && !is_recorded {
+                self.leave(name, Some(stack));
+            }
+        }
+    }
+
+    /// Gives names to stacks, or takes them away.
+    pub(super) fn set_owners(&mut self, rows: &[(Name, Option<String>)]) {
+        for (name, owner) in rows {
+            if let Some(stack) = owner {
+                self.remains.remove(name);
+                self.owners.insert(name.clone(), stack.clone());
+            } else if let Some(earlier) = self.owners.remove(name) {
+                self.leave(name.clone(), Some(&earlier));
+            }
+        }
+    }
+
+    /// Takes all names from a stack. A later stack with its name is another one, and inherits nothing.
+    pub(super) fn end_stack(&mut self, stack: &str) {
+        let owned = self.owners.iter().filter(|(_, owner)| *owner == stack);
+        let promised = (self.remains.iter()).filter(|(_, it)| it.heir.as_deref() == Some(stack));
+        let names = (owned.map(|it| it.0.clone())).chain(promised.map(|it| it.0.clone()));
+        for name in Vec::from_iter(names) {
+            self.owners.remove(&name);
+            self.leave(name, None);
+        }
+        self.leave(Name::new(Kind::Any, stack), None);
+    }
+}

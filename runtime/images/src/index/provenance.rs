@@ -1,0 +1,26 @@
+//! How each image has come to this node, which decides who may use it.
+//!
+//! Invariant: an image from a registry is private unless it is known to have come without a login.
+
+use super::Index;
+use wsw_api::access::Provenance;
+
+impl Index {
+    pub(crate) fn provenance(&self, digest: &str) -> Provenance {
+        let Some(record) = self.images.get(digest) else {
+            return Provenance::Private;
+        };
+        match record.provenance {
+            Some(known) => known,
+            None if self.copied_from(digest).is_some() => Provenance::Swarm,
+            None if record.image.repo_digests.is_empty() => Provenance::Loaded,
+            None => Provenance::Private,
+        }
+    }
+
+    pub(crate) fn set_provenance(&mut self, digest: &str, provenance: Provenance) {
+        if let Some(record) = self.record_mut(digest) {
+            record.provenance = Some(provenance);
+        }
+    }
+}

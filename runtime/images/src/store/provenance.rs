@@ -1,0 +1,123 @@
+//! Whether a stack may use the image that a reference stands for.
+//!
+//! Nodes share their images, and find them by a digest alone. So having an image proves nothing, and neither does
+//! knowing its name or digest.
+//! Invariant: a stack gets an image only if a node has it in that very repository and the rules accept how it came
+//! there, or if its registry shows it to the stack's own login now.
+
+use super::Images;
+use std::time::Duration;
+use wsw_api::access::{self, Grant, ImageRules, Name, Provenance};
+use wsw_api::reference::{Reference, is_digest};
+use wsw_api::registry::RegistryAuth;
+use wsw_api::{Class, Error, Result};
+
+/// Longest wait for a registry. A client waits meanwhile.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(20);
+
+impl Images {
+    /// Returns how the image with this name has come to this node.
+    pub fn provenance(&self, reference: &str) -> Option<Provenance> {
+        let index = self.snapshot();
+        Some(index.provenance(&index.resolve(reference).ok()?))
+    }
+
+    /// Records that a registry has given an image out without a login.
+    pub(super) async fn mark_public(&self, digest: &str) -> wsw_api::runtime::Result<()> {
+        match self.snapshot().provenance(digest) {
+            Provenance::Public => Ok(()),
+            _ => self.mark(digest, Provenance::Public).await,
+        }
+    }
+
+    /// Records that an image was built with these names. A build without steps may give one that was there.
+    pub async fn mark_built(&self, digest: &str, names: &[String]) -> Result<()> {
+        let repositories = Vec::from_iter(names.iter().map(|it| Name::of_image(it)));
+        let is_new = |tag: &String| repositories.contains(&Name::of_image(tag));
+        let is_loaded = self.snapshot().provenance(digest) == Provenance::Loaded;
+        if is_loaded && self.find(digest)?.tags.iter().all(is_new) {
+            self.mark(digest, Provenance::Swarm).await?;
+        }
+        Ok(())
+    }
+
+    async fn mark(&self, digest: &str, provenance: Provenance) -> wsw_api::runtime::Result<()> {
+        let digest = digest.to_owned();
+        let marked = self.keep(move |index| {
+            index.set_provenance(&digest, provenance);
+            Ok(())
+        });
+        marked.await
+    }
+
+    /// Refuses an image that a stack may name, but not use. `login` is that of the stack, and is awaited only if
+    /// the registry has to be asked.
+    pub async fn check_use(
+        &self,
+        reference: &str,
+        rules: &ImageRules,
+        login: impl Future<Output = Option<RegistryAuth>>,
+    ) -> Result<()> {
+        let stack = &rules.stack;
+        if is_digest(reference) {
+            return self.check_id(reference, rules);
+        }
+        let parsed = Reference::parse(reference)?;
+        let is_granted = rules.is_granted(reference);
+        let accepts = |provenance| rules.accepts(reference, provenance);
+        if (is_granted && parsed.digest.is_none())
+            || self.provenance(reference).is_some_and(accepts)
+            || self.provenance_at_peers(&parsed).await.is_some_and(accepts)
+        {
+            return Ok(());
+        }
+        let answer = match rules.may_pull(reference) {
+            true => self.ask_registry(reference, login.await).await,
+            false => Err(Error::forbidden("the stack may not pull from there")),
+        };
+        answer.map_err(|error| {
+            let advice = match is_granted {
+                true => "Leave its digest out, or build it again".to_owned(),
+                false => format!(
+                    "Check its name, and send a login with --with-registry-auth. An administrator allows it without one with: {}",
+                    access::command(stack, [&Grant::Share(Name::of_image(reference))])
+                ),
+            };
+            let text = format!(
+                "stack {stack} cannot get the image {reference} from its registry: {}. {advice}",
+                error.message
+            );
+            match error.class {
+                Class::Unavailable => Error::unavailable(text),
+                _ => Error::forbidden(text),
+            }
+        })
+    }
+
+    /// An ID is as good as the best name of its image.
+    fn check_id(&self, id: &str, rules: &ImageRules) -> Result<()> {
+        let accepts = |tag: &String| self.provenance(id).is_some_and(|it| rules.accepts(tag, it));
+        match self.find(id).is_ok_and(|it| it.tags.iter().any(accepts)) {
+            true => Ok(()),
+            false => Err(Error::forbidden(format!(
+                "stack {} has no image with the ID {id}; use the name of the image",
+                rules.stack
+            ))),
+        }
+    }
+
+    async fn provenance_at_peers(&self, reference: &Reference) -> Option<Provenance> {
+        let (peers, name) = (self.peers()?, Reference::parse(&reference.tagged()).ok()?);
+        let named = super::origins::resolve(&*peers, &name).await.ok()?;
+        let is_meant = (reference.digest.as_ref()).is_none_or(|it| *it == named.digest);
+        is_meant.then_some(named.provenance)
+    }
+
+    async fn ask_registry(&self, reference: &str, login: Option<RegistryAuth>) -> Result<()> {
+        let look = Box::pin(self.look(reference, login.as_ref()));
+        let answer = tokio::time::timeout(REGISTRY_TIMEOUT, look).await;
+        answer
+            .map_err(|_| Error::unavailable("it does not answer"))?
+            .map(drop)
+    }
+}

@@ -1,0 +1,45 @@
+//! Which images of a node a stack may use.
+
+use super::fake_registry::{FakeRegistry, Response, status};
+use crate::fixture::*;
+use wsw_api::access::{ImageRules, Name};
+
+/// Credentials `{"username":"u","password":"p"}` in base64.
+const LOGIN: &str = "eyJ1c2VybmFtZSI6InUiLCJwYXNzd29yZCI6InAifQ==";
+
+/// True if the stack `shop` may use an image without a login, with a share of one repository.
+async fn is_usable(store: &Store, reference: &str, shared: &str) -> bool {
+    let rules = ImageRules {
+        stack: "shop".into(),
+        allowed: vec![Name::of_image(shared)],
+        ..ImageRules::default()
+    };
+    let checked = store.images.check_use(reference, &rules, async { None });
+    checked.await.is_ok()
+}
+
+#[tokio::test]
+async fn an_image_that_came_with_a_login_needs_its_registry_or_a_share() {
+    let (store, registry) = (Store::new(), FakeRegistry::start().await);
+    registry.offer(&module("m"), Response::Send);
+    let id = registry.pull(&store, Some(LOGIN)).await.unwrap();
+    let [app, own] = ["app", "own"].map(|name| format!("127.0.0.1:{}/{name}", registry.port));
+    assert!(is_usable(&store, &format!("{app}:1"), &own).await);
+
+    registry.respond("/v2/app/manifests/1", status(403));
+    for reference in [format!("{app}:1"), format!("{app}@{id}"), id.clone()] {
+        assert!(!is_usable(&store, &reference, &own).await, "{reference}");
+        assert!(is_usable(&store, &reference, &app).await, "{reference}");
+    }
+    assert!(!is_usable(&store, &format!("{own}@{id}"), &own).await);
+}
+
+#[tokio::test]
+async fn a_public_image_needs_no_registry() {
+    let (store, registry) = (Store::new(), FakeRegistry::start().await);
+    registry.offer(&module("m"), Response::Send);
+    registry.pull(&store, None).await.unwrap();
+    registry.respond("/v2/app/manifests/1", status(403));
+    let name = format!("127.0.0.1:{}/app:1", registry.port);
+    assert!(is_usable(&store, &name, "shop-web").await);
+}
