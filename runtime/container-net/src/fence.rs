@@ -21,7 +21,7 @@ pub struct Deadline {
 /// Lets the container send until a deadline, or for good. A namespace that is gone needs no fence. Blocking.
 pub fn set(path: &Path, deadline: Option<Deadline>) -> Result<(), String> {
     let script = script(deadline);
-    let run = move || program::run("nft", &["-f", "-"], Some(&script)).map_err(io::Error::other);
+    let run = move || program::nft(&script).map_err(io::Error::other);
     match namespace::enter(path, run) {
         Err(error) if namespace::exists(path) => Err(error.to_string()),
         _ => Ok(()),

@@ -278,7 +278,7 @@ impl Containers {
         shim.or(blocked)
             .or_else(missing)
             .or_else(separate)
-            .or_else(|| self.ports.problem())
+            .or_else(|| self.ports.problems().into_iter().next())
     }
 
     /// Overlay networks; none if this node cannot have any.

@@ -7,6 +7,7 @@
 
 use super::listing::{JumpPosition, Jumps, Table};
 use super::{Family, first_line, iptables, is_installed, run, watch};
+use crate::kernel::program;
 use wsw_api::problem::Warning;
 
 const FIREWALLD: &str = "firewalld";
@@ -150,8 +151,7 @@ impl Foreign {
         } else {
             lines.push(format!("delete chain {table} {chain}"));
         }
-        let script = lines.join("\n") + "\n";
-        run("nft", &["-f", "-"], Some(&script)).map(drop)
+        program::nft(&(lines.join("\n") + "\n"))
     }
 
     fn in_iptables(&self, program: &str) -> Result<(), String> {
@@ -213,8 +213,8 @@ impl Foreign {
 
 fn list(table: &str) -> Result<Table, String> {
     // nft names the extensions of iptables that it cannot load on standard error, within their rules.
-    let command = r#"exec nft --handle --stateless --terse list table "$0" 2>&1"#;
-    let listing = run("sh", &["-c", command, table], None).map_err(|_| "nft cannot list it")?;
+    let command = r#"text=$(nft --handle --stateless --terse list table "$0" 2>&1) && printf '%s\n' "$text" || { printf '%s\n' "$text" >&2; exit 1; }"#;
+    let listing = run("sh", &["-c", command, table], None)?;
     Ok(Table::of_nft(&listing))
 }
 

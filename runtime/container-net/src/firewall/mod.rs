@@ -22,7 +22,7 @@ mod watch;
 
 pub(crate) use forwarding::prepare_bridge;
 
-use crate::kernel::program::run;
+use crate::kernel::program::{self, is_installed, run};
 use foreign::Foreign;
 use forwarding::Forwarding;
 use parking_lot::Mutex;
@@ -34,7 +34,6 @@ use wsw_api::network_options::BridgeOptions;
 use wsw_api::problem::Warning;
 use wsw_api::standalone::ContainerPort;
 use wsw_api::subnet::Subnet;
-use wsw_shim_common::search_path;
 
 /// Bridge of containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -123,10 +122,6 @@ struct Problems {
     forwarded: Vec<Family>,
 }
 
-fn is_installed(program: &str) -> bool {
-    search_path::find(&search_path::current(), program).is_some()
-}
-
 /// Stores a problem, and logs it unless it is known.
 fn report(known: &mut Option<Warning>, problem: Option<Warning>) {
     if let Some(problem) = problem.as_ref().filter(|_| *known != problem) {
@@ -138,7 +133,7 @@ fn report(known: &mut Option<Warning>, problem: Option<Warning>) {
     *known = problem;
 }
 
-/// The first line of a program's error: nft goes on to quote its input.
+/// The first line of a program's error, which may go on with its usage.
 fn first_line(error: &str) -> &str {
     error.lines().next().unwrap_or_default()
 }
@@ -274,7 +269,7 @@ impl Firewall {
     /// Runs a script as a transaction that [`watch`] recognizes as this daemon's.
     fn nft(&self, script: &str) -> Result<(), String> {
         let signature = rules::delete("inet", &self.table(watch::SIGNATURE));
-        run("nft", &["-f", "-"], Some(&(signature + script))).map(drop)
+        program::nft(&(signature + script))
     }
 
     fn write(&self, state: &mut State) -> Result<(), String> {
@@ -283,7 +278,7 @@ impl Firewall {
         let problem = written.as_ref().err().map(|error| {
             Warning::new(
                 format!("cannot write firewall rules: {error}"),
-                "install nftables, and reboot if the kernel was upgraded",
+                program::nft_fix(),
             )
         });
         report(&mut self.problems.lock().rules, problem);
@@ -314,10 +309,10 @@ impl Firewall {
                 }
             }
             // iptables could not override the table that an earlier run of nft has left.
-            Err(error) if has_tables([self.main_table()]) => return Err(first_line(&error).into()),
+            Err(error) if has_tables([self.main_table()]) => return Err(error),
             Err(first) => {
                 iptables::replace(&self.id, &bridges, &guards, state.guests)
-                    .map_err(|second| format!("{}; {}", first_line(&first), first_line(&second)))?;
+                    .map_err(|second| format!("{first}; {}", first_line(&second)))?;
                 state.uses_iptables = true;
             }
         }

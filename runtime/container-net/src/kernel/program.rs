@@ -4,6 +4,41 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 use wsw_shim_common::search_path;
 
+/// Characters of a refused rule in an error.
+const MAX_QUOTE: usize = 160;
+
+pub(crate) fn is_installed(program: &str) -> bool {
+    search_path::find(&search_path::current(), program).is_some()
+}
+
+/// Runs a script of nft as one transaction. The error is one line.
+pub(crate) fn nft(script: &str) -> Result<(), String> {
+    let output = run("nft", &["-f", "-"], Some(script));
+    output.map(drop).map_err(|error| first_error(&error))
+}
+
+/// Advice for an error of [`nft`]. Only the error itself knows why a rule was refused.
+pub(crate) fn nft_fix() -> &'static str {
+    if is_installed("nft") {
+        "remove the cause that this error names; the daemon tries again by itself"
+    } else {
+        "install nftables"
+    }
+}
+
+/// Shortens the output of nft to its first error and the rule that it quotes, without the position in the
+/// script, which changes with other rules.
+fn first_error(output: &str) -> String {
+    let mut lines = output.lines().skip_while(|line| !line.contains("Error: "));
+    let Some((_, error)) = lines.next().and_then(|line| line.split_once("Error: ")) else {
+        return output.lines().next().unwrap_or_default().to_owned();
+    };
+    match lines.next().map(str::trim).filter(|rule| !rule.is_empty()) {
+        Some(rule) => format!("nft: Error: {error}, in `{rule:.MAX_QUOTE$}`"),
+        None => format!("nft: Error: {error}"),
+    }
+}
+
 /// Runs a program in the calling thread's network namespace and returns its output.
 pub(crate) fn run(
     program: &str,
@@ -37,7 +72,28 @@ pub(crate) fn run(
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
     if output.status.success() {
         Ok(text(&output.stdout))
+    } else if output.stderr.is_empty() {
+        Err(format!("{program}: {}", output.status))
     } else {
         Err(format!("{program}: {}", text(&output.stderr)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_of_nft_keeps_its_words_and_its_rule() {
+        for (output, expected) in [
+            (
+                "nft: /dev/stdin:7:9-14: Error: No such file\n    tproxy to :1\n    ^^^^^^\n/dev/stdin:8:1-2: Error: next",
+                "nft: Error: No such file, in `tproxy to :1`",
+            ),
+            ("nft: Error: mismatch", "nft: Error: mismatch"),
+            ("nft is not installed", "nft is not installed"),
+        ] {
+            assert_eq!(first_error(output), expected);
+        }
     }
 }

@@ -21,8 +21,8 @@ const BACKLOG: i32 = 128;
 pub(super) fn open(container: &Path, servers: Vec<IpAddr>) -> io::Result<Vec<OwnedFd>> {
     namespace::enter(container, move || {
         // Without rules the service takes the port itself.
-        let port = match program::run("nft", &["-f", "-"], Some(&rules())) {
-            Ok(_) => RESOLVER_PORT,
+        let port = match program::nft(&rules()) {
+            Ok(()) => RESOLVER_PORT,
             Err(error) => {
                 tracing::warn!(error, "the DNS server of a container takes its port 53");
                 PORT

@@ -29,8 +29,6 @@ use wsw_archive::files;
 
 /// Pause after a failed pass.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Length of an error of `nft`, which quotes its input.
-const MAX_ERROR: usize = 400;
 
 /// State of kernel and net shim.
 #[derive(Default)]
@@ -226,8 +224,7 @@ pub(super) fn write(update: &Update, retired: &RetiredFlows) -> io::Result<()> {
         }
     }
     if !update.script.is_empty() {
-        let done = program::run("nft", &["-f", "-"], Some(&update.script));
-        done.map_err(|error| io::Error::other(error.chars().take(MAX_ERROR).collect::<String>()))?;
+        program::nft(&update.script).map_err(io::Error::other)?;
     }
     if update.is_complete {
         configure_connections();

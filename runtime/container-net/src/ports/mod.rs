@@ -7,10 +7,11 @@
 //! ```
 //! Owns: the tables `ports` and `clients` of the node's firewall.
 //! Invariants: the rules outlive the daemon, and the next one leaves them alone until it has adopted
-//! the containers. Whatever has no rule reaches the worker's listener, so a missing rule costs only
-//! speed.
+//! the containers. Whatever has no rule reaches the worker's listener, so a rule that nft refuses
+//! closes no port, and keeps no other rule from being written.
 //! Never: forwards a port that the worker has not bound.
 
+mod accepted;
 mod drain;
 mod last_response;
 mod load;
@@ -22,6 +23,7 @@ mod rules;
 use crate::firewall::Firewall;
 use crate::interface::{OpenPort, PortOwner};
 use crate::kernel::conntrack::{self, RetiredFlows};
+use crate::kernel::program;
 use parking_lot::{Mutex, MutexGuard};
 use plan::{Backend, Backends, Forward};
 use std::collections::{BTreeMap, BTreeSet};
@@ -64,8 +66,10 @@ struct State {
     backends: Backends,
     /// What the kernel has; none while that is unknown.
     applied: Option<Vec<Forward>>,
-    /// Reason why the last write has failed.
-    problem: Option<String>,
+    /// The last rules that were not accepted as a whole, and the error.
+    refused: Option<(Vec<Forward>, String)>,
+    /// Reason why the rule for clients' addresses is missing.
+    clients_problem: Option<String>,
     meters: BTreeMap<ServiceId, load::Meter>,
     is_adopted: bool,
     no_dnat: bool,
@@ -166,15 +170,19 @@ impl Ports {
         }
     }
 
-    /// Warning for `info`.
-    pub fn problem(&self) -> Option<Warning> {
-        let why = self.lock().problem.clone()?;
-        Some(Warning::new(
+    /// Warnings for `info`.
+    pub fn problems(&self) -> Vec<Warning> {
+        let state = self.lock();
+        let refused = state.refused.iter().map(|(_, why)| {
+            format!("the kernel does not forward all published ports, so they are slower and close with the daemon: {why}")
+        });
+        let hidden = state.clients_problem.iter().map(|why| {
             format!(
-                "published ports are slow, and may hide clients' addresses from containers: {why}"
-            ),
-            "install nftables and the kernel modules nft_numgen, nft_fib and nft_socket, and reboot if the kernel was upgraded",
-        ))
+                "containers do not see the addresses of clients that other nodes pass on: {why}"
+            )
+        });
+        let warning = |problem| Warning::new(problem, program::nft_fix());
+        refused.chain(hidden).map(warning).collect()
     }
 
     /// Begins to write rules.
@@ -218,19 +226,36 @@ impl Ports {
         let work = move || {
             let mut flows = this.writing.lock();
             let pause = this.probe();
-            let problem = this.write(&mut flows).err();
-            let mut state = this.lock();
-            if let (Some(error), None) = (&problem, &state.problem) {
-                tracing::warn!(error, "the kernel does not forward published ports");
+            let known = this.problems();
+            this.write_clients();
+            this.write_ports(&mut flows);
+
+            let problems = this.problems();
+            for Warning { problem, .. } in problems.iter().filter(|it| !known.contains(it)) {
+                tracing::warn!(problem, "cannot write a rule for published ports");
             }
-            state.problem = problem;
-            state.problem.as_ref().map_or(pause, |_| Some(RETRY_DELAY))
+            if problems.is_empty() {
+                pause
+            } else {
+                Some(pause.map_or(RETRY_DELAY, |pause| pause.min(RETRY_DELAY)))
+            }
         };
         files::blocking(work).await.ok()?
     }
 
+    /// Writes the rule for clients' addresses, once a port leads to a container. Blocking.
+    fn write_clients(&self) {
+        let state = self.lock();
+        let mut open = state.open.values().flatten();
+        let has_clients = open.any(|port| state.backends.contains_key(&port.service));
+        drop(state);
+
+        let problem = has_clients.then(|| self.show_clients().err());
+        self.lock().clients_problem = problem.flatten();
+    }
+
     /// Writes the rules if they differ, and removes the UDP flows to containers that left them. Blocking.
-    fn write(&self, flows: &mut BTreeSet<Ipv4Addr>) -> Result<(), String> {
+    fn write_ports(&self, flows: &mut BTreeSet<Ipv4Addr>) {
         let (state, now) = (self.lock(), Instant::now());
         let forward = |port| {
             [
@@ -238,32 +263,16 @@ impl Ports {
                 plan::forward_ipv6(port, &state.backends),
             ]
         };
-        let forwards: Vec<Forward> = state.ports().flat_map(forward).flatten().collect();
-        let is_current = state.applied.as_ref() == Some(&forwards) && state.problem.is_none();
-        let had_rules = state.applied.as_ref().is_some_and(|old| !old.is_empty());
-        let mut open = state.open.values().flatten();
-        let has_clients = open.any(|port| state.backends.contains_key(&port.service));
+        let wanted: Vec<Forward> = state.ports().flat_map(forward).flatten().collect();
+        if state.applied.as_ref() == Some(&wanted) && state.refused.is_none() {
+            return;
+        }
         drop(state);
-        if has_clients {
-            self.show_clients()?;
-        }
-        if is_current {
-            return Ok(());
-        }
-        let counters: BTreeSet<String> = self.counters().into_keys().collect();
-        // A node that has never forwarded a port needs no table, and no connection tracking.
-        if had_rules || !forwards.is_empty() || !counters.is_empty() {
-            let table = self.firewall.table(PORTS);
-            let keep = |forwards: &[Forward]| {
-                self.firewall
-                    .keep(PORTS, rules::ports(&table, forwards, &counters))
-            };
-            if let Err(error) = keep(&forwards) {
-                // The old rules may lead to containers that have exited.
-                self.lock().applied = keep(&[]).ok().map(|()| Vec::new());
-                return Err(error.lines().next().unwrap_or_default().to_owned());
-            }
-        }
+
+        let Some(forwards) = self.write_accepted(wanted) else {
+            self.lock().applied = None;
+            return;
+        };
         let is_udp = |forward: &&Forward| forward.port.protocol == Protocol::Udp;
         let udp = forwards.iter().filter(is_udp);
         let serving = addresses(udp.flat_map(|forward| &forward.targets));
@@ -275,7 +284,47 @@ impl Ports {
         {
             tracing::warn!(%error, "UDP flows stay with a container that has stopped");
         }
-        Ok(())
+    }
+
+    /// Writes as many of the rules as the kernel accepts, and returns them; none if it accepts no table at
+    /// all. Blocking.
+    fn write_accepted(&self, wanted: Vec<Forward>) -> Option<Vec<Forward>> {
+        let table = self.firewall.table(PORTS);
+        let keep = |forwards: &[Forward]| {
+            let counters: BTreeSet<String> = self.counters().into_keys().collect();
+            let script = rules::ports(&table, forwards, &counters);
+            self.firewall.keep(PORTS, script)
+        };
+        let state = self.lock();
+        let applied = state.applied.clone();
+        let was_searched = applied.is_some()
+            && (state.refused.as_ref()).is_some_and(|(refused, _)| *refused == wanted);
+        drop(state);
+
+        // A node that has never forwarded a port needs no table, and no connection tracking.
+        let applied = applied.unwrap_or_default();
+        let is_needed = !applied.is_empty() || !wanted.is_empty() || !self.counters().is_empty();
+        let error = is_needed.then(|| keep(&wanted).err()).flatten();
+        self.lock().refused = error.clone().map(|error| (wanted.clone(), error));
+        if error.is_none() {
+            return Some(wanted);
+        }
+
+        // Other old rules may lead to containers that have exited.
+        let (mut good, mut doubtful): (Vec<_>, Vec<_>) =
+            wanted.into_iter().partition(|it| applied.contains(it));
+        if keep(&good).is_err() {
+            doubtful.append(&mut good);
+            keep(&good).ok()?;
+        }
+        if was_searched {
+            return Some(good);
+        }
+
+        // Rules of one kind tend to be refused together.
+        doubtful.sort_by_key(rules::demands);
+        let accepted = accepted::search(good, &doubtful, |rules| keep(rules).is_ok());
+        keep(&accepted).ok().map(|()| accepted)
     }
 }
 

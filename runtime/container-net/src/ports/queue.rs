@@ -91,8 +91,7 @@ fn open(script: &str) -> io::Result<OwnedFd> {
             .attribute(MASK, &FAIL_OPEN)
             .attribute(FLAGS, &FAIL_OPEN),
     )?;
-    let nft =
-        |script: &str| program::run("nft", &["-f", "-"], Some(script)).map_err(io::Error::other);
+    let nft = |script: &str| program::nft(script).map_err(io::Error::other);
     let whole = format!("{script}add rule ip {TABLE} {CHAIN} queue num {QUEUE} bypass\n");
     if nft(&whole).is_err() {
         nft(script)?;

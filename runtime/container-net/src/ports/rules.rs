@@ -4,6 +4,7 @@
 
 use super::plan::Forward;
 use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use wsw_api::ServiceId;
 use wsw_api::overlay::client_address::OPTION_START;
 use wsw_api::standalone::Owner;
@@ -17,22 +18,43 @@ pub(super) fn counter(service: ServiceId) -> String {
 }
 
 /// Script that gives connections of root and `user` the client address in their IP option.
+///
+/// Since version 1.0.9, nft refuses raw bytes of a packet in the place of an address. So the first packet of
+/// a connection gets its source bit by bit, and `snat` reads it from there. A rule that is written past nft
+/// would be shorter, but nft could not load a saved ruleset that has it.
 pub(super) fn clients(table: &str, user: u32) -> String {
+    /// Positions in the IP header, in bits.
+    const OPTION: u32 = 160;
+    const ADDRESS: u32 = 192;
+
     let start = u32::from_be_bytes(OPTION_START);
-    let rule =
-        |user| format!("ip hdrlength 7 @nh,160,32 {start:#x} meta skuid {user} snat to @nh,192,32");
+    let named = |user| {
+        format!("ip hdrlength 7 @nh,{OPTION},32 {start:#x} meta skuid {user} goto translate")
+    };
+    let copy = |bit: u32| {
+        let (byte, mask) = (ADDRESS + bit / 8 * 8, 0x80 >> (bit % 8));
+        let value = Ipv4Addr::from_bits(1 << (31 - bit));
+        format!("@nh,{byte},8 & {mask} == {mask} ip saddr set ip saddr | {value}\n")
+    };
+    let copies: String = (0..Ipv4Addr::BITS).map(copy).collect();
+
     format!(
         "add table ip {table}
         delete table ip {table}
         table ip {table} {{
+            chain translate {{
+                ip saddr set 0.0.0.0
+                {copies}
+                snat to ip saddr
+            }}
             chain postrouting {{
                 type nat hook postrouting priority 99
                 {}
                 {}
             }}
         }}\n",
-        rule(0),
-        rule(user)
+        named(0),
+        named(user)
     )
 }
 
@@ -55,6 +77,15 @@ pub(super) fn ports(table: &str, forwards: &[Forward], existing: &BTreeSet<Strin
         script += &chains("ip6", table, "::1", &ipv6);
     }
     script
+}
+
+/// What a port's rules need of the kernel beyond DNAT for IPv4: IPv6, a look at sockets, and counting in turn.
+pub(super) fn demands(forward: &Forward) -> [bool; 3] {
+    [
+        family(forward) != "ip",
+        forward.port.remote_tasks > 0,
+        forward.targets.len() > 1,
+    ]
 }
 
 fn family(forward: &Forward) -> &'static str {
