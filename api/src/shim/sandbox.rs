@@ -36,22 +36,28 @@ impl Network {
 pub struct Confinement {
     pub seccomp: bool,
     pub landlock: bool,
+    /// It has a root with nothing but its own files, in the place of Landlock.
+    pub mount_namespace: bool,
 }
 
 impl Confinement {
-    const WORDS: [&str; 2] = ["seccomp", "landlock"];
+    const WORDS: [&str; 3] = ["seccomp", "landlock", "mount-namespace"];
 
     /// Names of the active parts.
     pub fn parts(self) -> impl Iterator<Item = &'static str> {
         Self::WORDS
             .into_iter()
-            .zip([self.seccomp, self.landlock])
+            .zip([self.seccomp, self.landlock, self.mount_namespace])
             .filter_map(|(word, there)| there.then_some(word))
     }
     /// Finds the names in a text with others.
     pub fn parse(text: &str) -> Self {
-        let [seccomp, landlock] =
+        let [seccomp, landlock, mount_namespace] =
             Self::WORDS.map(|word| text.split([' ', ',']).any(|part| part == word));
-        Self { seccomp, landlock }
+        Self {
+            seccomp,
+            landlock,
+            mount_namespace,
+        }
     }
 }

@@ -5,7 +5,7 @@
 //!                 shim_process, liveness    notice that it has exited or hangs
 //!                 handovers                 offer connections to it
 //! in a shim       listener                  accepts the daemon's connections
-//!                 confine                   drops the rights of the net shim and the gateway
+//!                 confine                   drops its rights: user, files, ports, system calls
 //!                 linger                    closes a connection whose client still sends
 //! in both         seqpacket, reactor        messages with file descriptors
 //!                 log                       writes the logs of tasks

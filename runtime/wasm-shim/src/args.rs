@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 use wsw_api::code::{CodeTarget, Tier};
 use wsw_api::shim::{DEFAULT_CAPACITY, Network};
+use wsw_shim_common::users::User;
 
 /// Largest accepted capacity: ids and pool sizes have 32 bits, and a larger number would never fit
 /// `vm.max_map_count`.
@@ -30,6 +31,8 @@ pub struct ShimArgs {
     /// Largest number of tasks that have not exited.
     pub capacity: u32,
     pub log_level: tracing::level_filters::LevelFilter,
+    /// User to become, for a shim that root has started because its sandbox needs a mount namespace.
+    pub user: Option<User>,
     /// Enter the sandbox, print its features and exit.
     pub check: bool,
     /// File with operations to perform instead of serving (`sandbox::probe`), and the flag to
@@ -87,7 +90,7 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
         tracing::level_filters::LevelFilter::INFO,
     );
     let mut directories = Vec::new();
-    let mut check = false;
+    let (mut check, mut user) = (false, None);
     #[cfg(debug_assertions)]
     let (mut probe, mut bare) = (None, false);
     let absolute = |value: &str| Some(PathBuf::from(value)).filter(|path| path.is_absolute());
@@ -99,6 +102,7 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
             "--code" => code = Some(absolute(value)?),
             "--read" => directories.push((absolute(value)?, false)),
             "--write" => directories.push((absolute(value)?, true)),
+            "--user" => user = Some(User::parse(value)?),
             "--check" => check = value.parse().ok()?,
             #[cfg(debug_assertions)]
             "--probe" => probe = Some(absolute(value)?),
@@ -129,6 +133,7 @@ pub fn shim(args: &[String]) -> Result<ShimArgs, Error> {
         network,
         capacity,
         log_level,
+        user,
         check,
         #[cfg(debug_assertions)]
         probe,

@@ -45,7 +45,7 @@ use tokio::{
     sync::{Notify, mpsc},
 };
 use wsw_api::shim::{Confinement, HANDOVER_SUFFIX};
-use wsw_shim_common::listener;
+use wsw_shim_common::{confine::switch_user_before_enclosing, listener};
 
 /// Time after which a shim without tasks and connections exits.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -74,7 +74,8 @@ pub fn shim_main(args: Vec<String>) -> ExitCode {
         .with_ansi(false)
         .with_max_level(args.log_level)
         .init();
-    match if args.check { check(&args) } else { run(&args) } {
+    let switched = args.user.map_or(Ok(()), switch_user_before_enclosing);
+    match switched.and_then(|()| if args.check { check(&args) } else { run(&args) }) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             tracing::error!("{}: {error}", args.socket.display());

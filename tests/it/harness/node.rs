@@ -214,7 +214,7 @@ impl Node {
             }
             (Some(host), _) => {
                 let mut command = host.enter();
-                command.arg(&self.binary);
+                command.args(&self.prefix).arg(&self.binary);
                 command
             }
         };

@@ -45,6 +45,7 @@ mod many_connections;
 pub mod mounts;
 mod mounts_refused;
 mod nat;
+mod no_landlock;
 mod oci_apparmor;
 mod oci_bad;
 mod oci_confine;

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 use wsw_api::object::{CONTAINERS_LABEL, NodeDescription};
 use wsw_api::problem::FILE_SYSTEM;
 use wsw_api::problem::Warning;
+use wsw_api::shim::Confinement;
 use wsw_settings::Paths;
 
 /// Oldest kernel with every feature in the table of `docs/start/install.md`. Landlock came with 5.13,
@@ -68,12 +69,17 @@ fn runtime(label: &str) -> Option<Warning> {
 }
 
 fn sandbox(isolation: &str) -> Option<Warning> {
-    let (isolation, mut missing) = (isolation.to_lowercase(), vec!["seccomp", "landlock"]);
-    missing.retain(|part| !isolation.contains(part));
-    (!missing.is_empty()).then(|| {
+    let has = Confinement::parse(isolation);
+    if !has.seccomp {
+        return Some(Warning::new(
+            "WebAssembly tasks run without seccomp",
+            "boot a kernel with CONFIG_SECCOMP_FILTER",
+        ));
+    }
+    (!has.landlock && !has.mount_namespace).then(|| {
         Warning::new(
-            format_args!("WebAssembly tasks run without {}", missing.join(" and ")),
-            "boot a kernel with CONFIG_SECCOMP_FILTER and with landlock in its lsm= list",
+            "WebAssembly tasks run without Landlock or a mount namespace, and no source is deployed here",
+            "run the daemon as root, allow user namespaces, or boot a kernel with landlock in its lsm= list",
         )
     })
 }
@@ -159,7 +165,7 @@ mod tests {
             (kernel("4.19+"), "too old"),
             (runtime("none: no runc"), "no containers: no runc. Fix: "),
             (runtime("v2 with crun, without AppArmor: x"), "apparmor"),
-            (sandbox("user, seccomp"), "without landlock."),
+            (sandbox("user, seccomp"), "without Landlock or"),
             (clock(early, late), "clock"),
             (disk(Path::new("/no/such"), false), "cannot be read"),
         ] {
@@ -171,6 +177,7 @@ mod tests {
             kernel(""),
             runtime("v2 with crun, AppArmor profile wsw-default"),
             sandbox("seccomp, landlock"),
+            sandbox("user, seccomp, mount-namespace"),
             clock(late, early),
         ] {
             assert_eq!(found, None);

@@ -1,7 +1,7 @@
 //! The process that runs `wsw deploy` for a source.
 //!
 //! Invariants: it reads no file outside of the checkout, writes only temporary ones, and opens no TCP connection.
-//! Its only way out is a socket on which it is the attempt's user. Without Landlock it does not run.
+//! Its only way out is a socket on which it is the attempt's user. It never runs unconfined.
 
 use super::checkout::{Checkout, DIRECTORY};
 use super::log::Log;

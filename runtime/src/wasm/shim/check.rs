@@ -12,7 +12,7 @@ use wsw_shim_common::users::User;
 
 /// Runs `wsw wasm-shim --check`. Blocking; takes as long as starting a process.
 pub(crate) fn check(binary: &Binary, user: Option<User>, code: &Path) -> Confinement {
-    let mut command = binary.command("wasm-shim", user, None);
+    let mut command = super::process::command(binary, user);
     // The directories are not accessed; those of a shim do not exist yet.
     for name in ["--socket", "--tasks", "--logs", "--code"] {
         command.arg(name).arg(code);

@@ -4,11 +4,13 @@
 
 use super::cgroup::Cgroup;
 use crate::mounts::DirectoryAccess;
+use rustix::mount::{self, MountPropagationFlags, UnmountFlags};
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HANDOVER_SUFFIX, Network};
 use wsw_archive::files;
 use wsw_shim_common::binary::Binary;
+use wsw_shim_common::confine::landlock::has_landlock;
 use wsw_shim_common::shim_process::{Process, log_tail, open_log};
 use wsw_shim_common::users::User;
 
@@ -55,8 +57,23 @@ impl ShimPaths {
         own(&self.logs, Some(user.uid))
     }
 
+    /// Makes the home a shared mount, so that the mounts of later tasks show in the shim's mount namespace.
+    fn share_home(&self) -> std::io::Result<()> {
+        mount::mount_bind(&self.home, &self.home)?;
+        // As a peer of the mount below it, it would repeat each mount there.
+        mount::mount_change(&self.home, MountPropagationFlags::PRIVATE)?;
+        Ok(mount::mount_change(
+            &self.home,
+            MountPropagationFlags::SHARED,
+        )?)
+    }
+
     /// Removes the directories of a shim that is gone, once they are empty.
     pub(crate) fn remove_empty(&self) {
+        if std::fs::read_dir(&self.home).is_ok_and(|mut entries| entries.next().is_none()) {
+            // It is a mount only on a kernel without Landlock.
+            let _ = mount::unmount(&self.home, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
+        }
         for path in [&self.home, &self.logs] {
             let _ = std::fs::remove_dir(path);
         }
@@ -92,6 +109,19 @@ pub(crate) struct ShimArgs<'a> {
     pub directories: &'a [DirectoryAccess],
 }
 
+/// Returns the command of a shim. Without Landlock it becomes its user by itself, because it needs root's
+/// rights for a mount namespace.
+pub(super) fn command(binary: &Binary, user: Option<User>) -> std::process::Command {
+    match user {
+        Some(User { uid, gid }) if !has_landlock() => {
+            let mut command = binary.command("wasm-shim", None, None);
+            command.arg("--user").arg(format!("{uid}:{gid}"));
+            command
+        }
+        _ => binary.command("wasm-shim", user, None),
+    }
+}
+
 /// Starts a shim that will listen on `paths`.
 pub(crate) fn start(
     binary: &Binary,
@@ -101,13 +131,17 @@ pub(crate) fn start(
 ) -> Result<Process> {
     paths.remove_sockets();
     paths.make(user)?;
+    if user.is_some() && !has_landlock() {
+        let shared = paths.share_home();
+        shared.map_err(|e| Error::io(format_args!("mount {}", paths.home.display()), &e))?;
+    }
     let _ = files::remove(&paths.log);
     let log = open_log(&paths.log, true)
         .map_err(|e| Error::io(format_args!("write {}", paths.log.display()), &e))?;
     let second = log
         .try_clone()
         .map_err(|e| Error::io("duplicate a descriptor", &e))?;
-    let mut command = binary.command("wasm-shim", user, None);
+    let mut command = command(binary, user);
     command
         .arg("--socket")
         .arg(&paths.socket)

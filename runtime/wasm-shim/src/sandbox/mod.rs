@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! privileges   no new ones, no capabilities, not dumpable, no core       on every kernel
-//! files        Landlock: a few directories, no abstract sockets, no signals  if the kernel has it; newer kernels enforce more
+//! view         a few directories                                         by Landlock, or else by a mount namespace
 //! calls        seccomp: an allow list and a deny list                    if the kernel has it
 //! ```
 //! Owns: the order of the steps and the report of what took effect.
@@ -14,33 +14,21 @@
 //! Never: widens the sandbox afterwards. Engines, listening sockets and tokio's signal pipe are
 //! created before.
 
-mod bpf;
-mod calls;
-mod files;
-mod filters;
-#[cfg(test)]
-mod interpreter;
 #[cfg(debug_assertions)]
 pub mod probe;
 
-pub use files::AccessRules;
-pub use filters::deny_compiler;
-
 use crate::args::ShimArgs;
-use rustix::process::{DumpableBehavior, Resource, Rlimit};
-use rustix::thread::{CapabilitySet, CapabilitySets};
 use std::io;
 use wsw_api::shim::{Confinement, Network};
+use wsw_shim_common::confine::{self, Ports, Use, View, Walls, landlock, seccomp};
 
 /// Reason why a process could not enter the sandbox.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("privileges: {0}")]
     Privileges(io::Error),
-    #[error("{path}: {source}")]
-    Path { path: String, source: io::Error },
-    #[error("Landlock: {0}")]
-    Landlock(#[from] landlock::RulesetError),
+    #[error("files: {0}")]
+    Files(io::Error),
     #[error("system calls: {0}")]
     Calls(io::Error),
 }
@@ -48,62 +36,54 @@ pub enum Error {
 /// Confines the shim until it exits; returns the features that took effect.
 pub fn enter_shim(args: &ShimArgs) -> Result<Confinement, Error> {
     let alone = threads() == 1;
-    drop_privileges()?;
-    let names = if args.network == Network::Inet {
-        files::names()
-    } else {
-        Vec::new()
-    };
-    let mut rules = AccessRules {
-        write: vec![&args.tasks],
-        keep: vec![&args.logs],
-        read: vec![&args.code],
-        names,
-        network: args.network,
-    };
-    // Without root a shim has one task and opens that task's directories at their original paths.
-    for (path, writes) in &args.directories {
-        if *writes {
-            rules.write.push(path)
-        } else {
-            rules.read.push(path)
-        }
+    let walls = confine::enclose(&view(args)).map_err(Error::Files)?;
+    if let Walls::Missing(why) = &walls {
+        tracing::warn!("access to files is limited by the user only: {why}");
     }
-    let landlock = files::restrict(&rules)? && alone;
-    let seccomp = filters::restrict_shim(args.network)?;
-    Ok(Confinement { seccomp, landlock })
+    drop_privileges()?;
+
+    Ok(Confinement {
+        seccomp: seccomp::restrict_shim(args.network).map_err(Error::Calls)?,
+        landlock: alone && walls == Walls::Landlock,
+        mount_namespace: alone && walls == Walls::EmptyRoot,
+    })
 }
 
-/// Denies access to the file system and the network, for a process whose files are all open.
+fn view(args: &ShimArgs) -> View {
+    let mut view = View::default();
+    view.allow(&args.tasks, Use::Tree);
+    view.allow(&args.logs, Use::Files);
+    view.allow(&args.code, Use::Read);
+    // A guest's working directory is opened again by its descriptor.
+    view.allow("/proc/self/fd", Use::Links);
+
+    // Without root a shim has one task and opens that task's directories at their original paths.
+    for (path, writes) in &args.directories {
+        view.allow(path, if *writes { Use::Tree } else { Use::Read });
+    }
+    if args.network == Network::Inet {
+        view.ports = Ports::Any;
+        view.allow_names();
+    }
+    view
+}
+
+/// Denies access to the file system and the network, for a process whose files are all open. Without
+/// Landlock [`deny_compiler`] alone does that.
 pub fn close_files() -> Result<bool, Error> {
-    files::restrict(&AccessRules::default())
+    landlock::restrict(&View::default()).map_err(Error::Files)
+}
+
+/// Installs the compiler's deny list, if the kernel has filters.
+pub fn deny_compiler() -> Result<(), Error> {
+    seccomp::deny_compiler().map_err(Error::Calls)
 }
 
 /// Prevents other processes of the same user from inspecting this one, and prevents it from gaining
 /// privileges by executing a file.
 pub fn drop_privileges() -> Result<(), Error> {
-    let all = || -> rustix::io::Result<()> {
-        rustix::thread::set_no_new_privs(true)?;
-        rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-        rustix::process::setrlimit(
-            Resource::Core,
-            Rlimit {
-                current: Some(0),
-                maximum: Some(0),
-            },
-        )?;
-        let none = CapabilitySet::empty();
-        rustix::thread::clear_ambient_capability_set()?;
-        rustix::thread::set_capabilities(
-            None,
-            CapabilitySets {
-                effective: none,
-                permitted: none,
-                inheritable: none,
-            },
-        )
-    };
-    all().map_err(|error| Error::Privileges(error.into()))
+    let dropped = confine::drop_capabilities().and_then(|()| confine::hide_memory());
+    dropped.map_err(Error::Privileges)
 }
 
 fn threads() -> usize {

@@ -187,7 +187,7 @@ impl Filter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sandbox::interpreter::{Call, evaluate};
+    use crate::confine::seccomp::interpreter::{Call, evaluate};
 
     /// Architecture with the numbers of some of its calls.
     struct Sample {

@@ -1,6 +1,6 @@
 //! System calls that the shim and the compiler may use or may not use.
 //!
-//! Owns: all lists. `filters` adds the conditions on arguments and decides which list applies to
+//! Owns: all lists. The parent module adds the conditions on arguments and decides which list applies to
 //! which process.
 //! Architectures differ in three ways. The newer ones have no calls that others replace, such as
 //! `open`. 32-bit ones have separate calls for arguments of 64 bits, such as times. Each has a few
@@ -26,7 +26,7 @@ pub const PROCESS: &[c_long] = &[
     libc::SYS_seccomp,
 ];
 
-/// Files below the directories that Landlock permits, descriptors, waiting.
+/// Files below the directories of its view, descriptors, waiting.
 #[rustfmt::skip]
 pub const FILES: &[c_long] = &[
     libc::SYS_read, libc::SYS_write, libc::SYS_readv, libc::SYS_writev, libc::SYS_pread64, libc::SYS_pwrite64, libc::SYS_preadv, libc::SYS_pwritev,
@@ -105,7 +105,7 @@ pub const OWN: &[c_long] = &[
 #[cfg(target_arch = "s390x")]
 pub const OWN: &[c_long] = &[libc::SYS_select, libc::SYS_sigreturn, libc::SYS_socketcall];
 
-/// Calls that neither the shim nor the compiler ever needs.
+/// Calls that reach beyond a confined process, or change its sandbox.
 #[rustfmt::skip]
 pub const DENIED: &[c_long] = &[
     libc::SYS_execve, libc::SYS_execveat, libc::SYS_ptrace, libc::SYS_process_vm_readv, libc::SYS_process_vm_writev, libc::SYS_kcmp,

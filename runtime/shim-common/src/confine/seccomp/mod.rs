@@ -1,4 +1,4 @@
-//! seccomp: system call filters of the shim and of the compiler.
+//! seccomp: system call filters of the Wasm shim, the compiler and the other confined processes.
 //!
 //! The shim has two filters. The first is an allow list of the calls that wasmtime, tokio, cap-std
 //! and the C library need. Any other call fails with ENOSYS, which these libraries expect from an
@@ -10,15 +10,20 @@
 //! The compiler needs less, but the calls of its threads are less predictable. It has only a deny
 //! list (the common one and its own), and a Landlock sandbox without any rules.
 //!
+//! The others have a deny list where the kernel has no Landlock.
+//!
 //! Owns: the conditions on arguments and the installation.
 //! Invariant: only a kernel without filters leaves a process unfiltered; any other failure is an
 //! error.
 
 #![allow(unsafe_code)]
 
-use super::Error;
-use super::bpf::{Architecture, Condition, Filter, Rules, errno};
-use super::calls;
+mod bpf;
+mod calls;
+#[cfg(test)]
+mod interpreter;
+
+use bpf::{Architecture, Condition, Filter, Rules, errno};
 use libc::c_long;
 use std::collections::BTreeMap;
 use std::io;
@@ -48,14 +53,32 @@ const SOCKETCALL_LISTEN: u32 = 4;
 const SOCKETCALL_SOCKETPAIR: u32 = 8;
 
 /// Installs both filters of the shim on all threads; returns false if the kernel has no filters.
-pub fn restrict_shim(network: Network) -> Result<bool, Error> {
-    install(&[allowed(), denied(network, std::process::id())]).map_err(Error::Calls)
+pub fn restrict_shim(network: Network) -> io::Result<bool> {
+    install(&[allowed(), denied(network, std::process::id())])
 }
 
 /// Installs the compiler's deny list, if the kernel has filters.
-pub fn deny_compiler() -> Result<(), Error> {
-    install(&[compiler_denied()]).map_err(Error::Calls)?;
+pub fn deny_compiler() -> io::Result<()> {
+    install(&[compiler_denied()])?;
     Ok(())
+}
+
+/// Denies what Landlock would, and a mount namespace does not: signals to other processes, programs, and
+/// new Unix sockets, which could reach abstract ones. It has no effect if the kernel has no filters.
+pub(super) fn deny_reaching_out(has_unix_sockets: bool) -> io::Result<()> {
+    install(&[reaching_out(has_unix_sockets, std::process::id())]).map(drop)
+}
+
+fn reaching_out(has_unix_sockets: bool, own: u32) -> Filter {
+    let mut rules = always(&[calls::DENIED]);
+    // A pair leads to nobody else.
+    rules.remove(&libc::SYS_socketpair);
+    rules.extend(signals(own));
+    if !has_unix_sockets {
+        let is_unix = Condition::any_of(0, &[number(libc::AF_UNIX)]);
+        rules.insert(libc::SYS_socket, vec![is_unix]);
+    }
+    deny(rules)
 }
 
 /// Creates the allow list of the shim.
@@ -77,6 +100,7 @@ fn allowed() -> Filter {
 /// Creates the deny list of the shim, whose process ID is `own`.
 fn denied(network: Network, own: u32) -> Filter {
     let mut rules = always(&[calls::DENIED, &[libc::SYS_seccomp]]);
+    rules.extend(signals(own));
     rules.extend(arguments(own));
     rules.extend(sockets(network));
     deny(rules)
@@ -106,12 +130,23 @@ fn always(lists: &[&[c_long]]) -> Rules {
         .collect()
 }
 
-/// Returns the calls that are denied if their arguments reach beyond the process.
+/// Returns the calls that are denied if they could signal another process.
+fn signals(own: u32) -> Rules {
+    // The kernel sends signals to the owner of a descriptor.
+    let sets_owner = Condition::any_of(1, &[libc::F_SETOWN, F_SETSIG, F_SETOWN_EX].map(number));
+    BTreeMap::from([
+        (libc::SYS_kill, vec![Condition::none_of(0, &[own])]),
+        (libc::SYS_tgkill, vec![Condition::none_of(0, &[own])]),
+        #[cfg(target_arch = "arm")]
+        (libc::SYS_fcntl64, vec![sets_owner.clone()]),
+        (libc::SYS_fcntl, vec![sets_owner]),
+    ])
+}
+
+/// Returns the other calls that are denied if their arguments reach beyond the process.
 fn arguments(own: u32) -> Rules {
     let is_process = Condition::any_of(CLONE_FLAGS, &[0]).masked(number(libc::CLONE_THREAD));
     let has_namespace = Condition::none_of(CLONE_FLAGS, &[0]).masked(number(NAMESPACES));
-    // The kernel sends signals to the owner of a descriptor.
-    let sets_owner = Condition::any_of(1, &[libc::F_SETOWN, F_SETSIG, F_SETOWN_EX].map(number));
     let properties = [libc::PR_SET_NAME, libc::PR_GET_NAME, libc::PR_SET_VMA].map(number);
     let devices = [
         libc::FIONBIO as u32,
@@ -123,17 +158,12 @@ fn arguments(own: u32) -> Rules {
     ];
     BTreeMap::from([
         (libc::SYS_clone, vec![is_process, has_namespace]),
-        (libc::SYS_kill, vec![Condition::none_of(0, &[own])]),
-        (libc::SYS_tgkill, vec![Condition::none_of(0, &[own])]),
         (
             libc::SYS_sched_setscheduler,
             vec![Condition::none_of(0, &[0])],
         ),
         (libc::SYS_prlimit64, vec![Condition::none_of(0, &[0, own])]),
         (libc::SYS_prctl, vec![Condition::none_of(0, &properties)]),
-        #[cfg(target_arch = "arm")]
-        (libc::SYS_fcntl64, vec![sets_owner.clone()]),
-        (libc::SYS_fcntl, vec![sets_owner]),
         (libc::SYS_ioctl, vec![Condition::none_of(1, &devices)]),
     ])
 }
@@ -243,8 +273,8 @@ fn set_filter(program: *const libc::sock_fprog) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use super::interpreter::{Call, evaluate};
     use super::*;
-    use crate::sandbox::interpreter::{Call, evaluate};
 
     const OWN: u32 = 4_711;
     const ALLOW: u32 = libc::SECCOMP_RET_ALLOW;
@@ -370,6 +400,22 @@ mod tests {
         }
         for call in [libc::SYS_read, libc::SYS_clone3, 5_000] {
             assert_eq!(answer(&filter, call, &[]), ALLOW, "{call}");
+        }
+    }
+
+    #[test]
+    fn other_processes_reach_no_neighbour() {
+        let filter = reaching_out(false, OWN);
+        let [unix, inet] = [libc::AF_UNIX, libc::AF_INET].map(|it| u64::from(number(it)));
+        for (call, argument, expected) in [
+            (libc::SYS_kill, 1, errno(libc::EPERM)),
+            (libc::SYS_mount, 0, errno(libc::EPERM)),
+            (libc::SYS_socket, unix, errno(libc::EPERM)),
+            (libc::SYS_socket, inet, ALLOW),
+            (libc::SYS_socketpair, unix, ALLOW),
+            (libc::SYS_kill, OWN.into(), ALLOW),
+        ] {
+            assert_eq!(answer(&filter, call, &[argument]), expected, "{call}");
         }
     }
 
