@@ -125,8 +125,6 @@ pub enum Feature {
     BoundCredentials,
     /// Users that a restore suspends.
     Suspensions,
-    /// What a node lacks for running tasks.
-    Abilities,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -161,7 +159,7 @@ impl Feature {
             | Self::Delivery
             | Self::FrontDoor
             | Self::Standbys => 12,
-            Self::Owners | Self::BoundCredentials | Self::Suspensions | Self::Abilities => 13,
+            Self::Owners | Self::BoundCredentials | Self::Suspensions => 13,
             Self::Test => 1_000,
         }
     }

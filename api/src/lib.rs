@@ -8,6 +8,7 @@
 //! Never: decides anything (crate `planner`), knows a Docker spelling (crate `dockerapi`) or a file
 //! path on disk.
 
+pub mod ability;
 pub mod access;
 pub mod alert;
 pub mod api_socket;

@@ -121,6 +121,7 @@ pub struct Capabilities {
     pub containers: String,
     /// Address ranges that the node has routes to, separated by commas. New networks avoid them.
     pub routes: String,
+    pub lacks: Vec<wsw_api::ability::Lack>,
 }
 
 /// Makes controllers, and finds the tasks of a previous daemon process.

@@ -26,6 +26,7 @@ use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
+use wsw_api::ability::Ability;
 use wsw_api::files::NO_FILES;
 use wsw_api::image::Image;
 use wsw_api::network::Bridge;
@@ -38,6 +39,7 @@ use wsw_api::{ServiceId, TaskId, labels};
 use wsw_archive::files;
 use wsw_images::{Images, runnable};
 use wsw_shim_common::binary::Binary;
+use wsw_shim_common::search_path;
 use wsw_shim_common::users::User;
 
 /// The executor of a node, with its stores.
@@ -274,12 +276,16 @@ impl Runtime {
             || containers.is_ok_and(|containers| containers.accepts(service, address))
     }
 
-    /// Warning for `info` when containers of this node lack something.
-    pub fn problem(&self) -> Option<Warning> {
-        self.containers
-            .as_ref()
-            .ok()
-            .and_then(|containers| containers.problem())
+    /// Warnings for `info` about what containers of this node lack.
+    pub fn problems(&self) -> Vec<Warning> {
+        self.containers()
+            .map(|it| it.problems())
+            .unwrap_or_default()
+    }
+
+    /// Proof of the containers' data plane; none without containers.
+    pub fn proof(&self) -> Option<&Arc<wsw_container_net::Proof>> {
+        Some(self.containers().ok()?.proof())
     }
 
     /// Sets the way in which Wasm tasks reach the key-value stores of the swarm.
@@ -385,12 +391,17 @@ impl Executor for Runtime {
                     .extend(runtimes.map(|name| ("Runtime".to_owned(), name)));
                 all.containers = containers.description();
                 all.routes = containers.routes();
+                all.lacks = containers.lacks();
                 if containers.overlay().is_some() {
                     all.plugins
                         .push(("Network".to_owned(), "overlay".to_owned()));
                 }
             }
             Err(why) => all.containers = format!("none: {why}"),
+        }
+        if search_path::find(&search_path::current(), "restic").is_none() {
+            all.lacks
+                .push(Ability::Backups.lacking("restic is not installed"));
         }
         let plugins = self.volumes().plugins().into_iter();
         all.plugins

@@ -44,6 +44,9 @@ pub fn describe_node(
             .engine_labels
             .insert(ROUTES_LABEL.into(), capabilities.routes);
     }
+    for lack in &capabilities.lacks {
+        description.announce(lack);
+    }
     description.problems.extend(problems);
     description
 }

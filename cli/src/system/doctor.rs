@@ -10,7 +10,8 @@ use crate::{Session, alert, args::Matches, errors::Error, format::text::harmless
 
 pub const DETAILS: &str = "\
 Checks the kernel, cgroups, the container runtime, the firewall, the clock, the disks, the UDP port
-of each other node, and the DNS servers. On a manager it adds the problems of the whole swarm.
+of each other node, and the DNS servers. It tests the networks of containers with packets that stay
+on this node. On a manager it adds the problems of the whole swarm.
 Changes nothing. The exit code is 1 if there is a problem.";
 
 const NO_DAEMON: &str = "start the daemon (systemctl start wsw, or wsw up), and run this as root or as a member of the group wsw";

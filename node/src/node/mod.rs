@@ -388,7 +388,7 @@ impl Node {
             .chain(self.runtime.missing_limits().warnings())
             .chain(self.standalones.problems())
             .chain(self.runtime.volumes().problems())
-            .chain(self.runtime.problem());
+            .chain(self.runtime.problems());
         description.problems = warnings.map(|warning| warning.for_info()).collect();
         if let Ok(manager) = self.manager() {
             description.problems.extend(manager.warnings());

@@ -9,6 +9,7 @@
 //! net_shim          the process that carries packets and connections
 //! floating          addresses of the swarm that this node has for a while
 //! fence             silences a container whose volume has failed over
+//! proof             tries all of that with packets, in namespaces of its own
 //! firewall          the rules of the host's namespace
 //! kernel            namespaces, netlink, conntrack
 //! ```
@@ -29,6 +30,7 @@ mod network;
 pub mod overlay;
 mod pools;
 mod ports;
+mod proof;
 mod services;
 
 pub use interface::{
@@ -42,4 +44,5 @@ pub use net_shim::NetShim;
 pub use network::{ExitedInterfaces, Network};
 pub use pools::{Pool, parse as address_pools};
 pub use ports::Ports;
+pub use proof::Proof;
 pub use services::Services;

@@ -188,23 +188,15 @@ fn make(
     )?;
     let directories = oci.payloads.write(request, Readers::OfSpec)?;
     mounts.extend(mounts::payloads(&directories));
-    if request.standalone.is_some()
-        && !request.networks.is_empty()
-        && let Some(why) = oci.router.missing()
-    {
-        return Err(Error::Unsupported(format!(
-            "overlay networks: this node has none for containers: {why}"
-        )));
-    }
+    oci.check_needs(request)?;
     let mut wanted = Attachments::new(&request.networks, &container.confinement.dns);
     wanted.own = OwnDns::new(&container.confinement.dns, &standalone::links(request));
     wanted.options = standalone::endpoint_options(request);
     let reaches_outside = !wanted.is_internal();
-    // Without overlay networks on this node the container has the node's network alone, or none.
-    let overlay = if oci.router.missing().is_none() && !request.spec.host_network {
-        wanted
-    } else {
+    let overlay = if request.spec.host_network {
         Attachments::default()
+    } else {
+        wanted
     };
     let joined = joined::network(oci, request, &bundle)?;
     let owns_files = joined.is_none();

@@ -14,6 +14,7 @@
 //! or overlayfs a node has no containers and reports why.
 //! Never: decides whether a task should run.
 
+mod abilities;
 mod adopt;
 mod api_sockets;
 pub(crate) mod bundle;
@@ -65,16 +66,14 @@ use ttrpc::asynchronous::Server;
 use wsw_api::image::Image;
 use wsw_api::log::{LogLimits, Stream};
 use wsw_api::network::Bridge;
-use wsw_api::overlay::PLAIN_OPTION;
 use wsw_api::overlay::shim::Counters;
-use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::HandoverOutcome;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 use wsw_container_net::overlay::{self, Router};
-use wsw_container_net::{LocalNetworks, NetShim, Network, Ports, Services};
+use wsw_container_net::{LocalNetworks, NetShim, Network, Ports, Proof, Services};
 use wsw_images::Images;
 use wsw_shim_common::search_path;
 
@@ -105,6 +104,7 @@ pub(crate) struct Containers {
     defaults: ContainerDefaults,
     services: Arc<Services>,
     ports: Arc<Ports>,
+    proof: Arc<Proof>,
     /// Directory of the files that containers write.
     writable: PathBuf,
     /// Mounted roots of exited containers.
@@ -132,9 +132,11 @@ impl Containers {
     ) -> Result<Arc<Self>, String> {
         let directory = config.exec_root.join("oci");
         let tools = host::find_tools(config, &directory, &stores.id).await?;
-        Self::with(config, stores, wasm_cgroups, &directory, tools)
+        let containers = Self::with(config, stores, wasm_cgroups, &directory, tools)
             .await
-            .map_err(|error| error.to_string())
+            .map_err(|error| error.to_string())?;
+        tokio::spawn(abilities::keep_proved(Arc::downgrade(&containers)));
+        Ok(containers)
     }
 
     async fn with(
@@ -206,6 +208,7 @@ impl Containers {
             tools,
             groups,
             shim_problem,
+            proof: Proof::new(&network, config.containers.dnat != Some(false)),
             network,
             removals: Removals::default(),
             filters: Default::default(),
@@ -247,38 +250,8 @@ impl Containers {
         }
     }
 
-    pub(crate) fn problem(&self) -> Option<Warning> {
-        let blocked = self.network.firewall().problem();
-        let blocked = blocked.map(|why| {
-            Warning::new(
-                format!("containers cannot reach other machines: {}", why.problem),
-                why.fix,
-            )
-        });
-        let missing = || {
-            let why = self.router.missing()?;
-            Some(Warning::new(
-                format!("no overlay networks for containers: {why}"),
-                "install nftables, run modprobe tun, and restart the daemon",
-            ))
-        };
-        let separate = || {
-            let why = self.router.plain_problem()?;
-            Some(Warning::new(
-                format!("networks with {PLAIN_OPTION}=true do not reach other nodes: {why}"),
-                "run modprobe vxlan, and free UDP port 4790",
-            ))
-        };
-        let shim = self.shim_problem.as_ref().map(|why| {
-            Warning::new(
-                format!("containers cannot start: {why}"),
-                "install a supported version of containerd, and restart the daemon",
-            )
-        });
-        shim.or(blocked)
-            .or_else(missing)
-            .or_else(separate)
-            .or_else(|| self.ports.problems().into_iter().next())
+    pub(crate) fn proof(&self) -> &Arc<Proof> {
+        &self.proof
     }
 
     /// Overlay networks; none if this node cannot have any.

@@ -212,8 +212,7 @@ impl Executor for Wasm {
             platforms: PLATFORMS.iter().map(platform).collect(),
             plugins,
             isolation,
-            containers: String::new(),
-            routes: String::new(),
+            ..Capabilities::default()
         }
     }
 

@@ -61,6 +61,7 @@ mod overlay_restarts;
 mod overlay_wasm;
 mod reach_faults;
 mod rebalance;
+mod refused_rules;
 mod registry_trust;
 mod releases;
 pub mod rolling;

@@ -283,7 +283,7 @@ pub fn refusals<'a>(view: &'a Store, service: &Service) -> Vec<(&'a Arc<Node>, S
     let Some(template) = view.template(&service.id, service.template) else {
         return Vec::new();
     };
-    let (pipeline, mut table) = (Pipeline::new(template), Table::new(view));
+    let (pipeline, mut table) = (Pipeline::new(view, template), Table::new(view));
     table.count_generic(view);
     let copies: BTreeMap<_, _> = view.placed(&service.id).collect();
     let rows = table.rows.iter().filter_map(|row| {

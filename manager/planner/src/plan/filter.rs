@@ -3,12 +3,14 @@
 //!
 //! Owns: the checks in Swarm's order and their explanations, word for word (tools parse them).
 
+use super::demands::{self, first_lack};
 use super::nodes::{Row, Table};
 use crate::Store;
 use crate::constraint::Constraint;
 use crate::store::is_container;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::ability::Ability;
 use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::generic::GenericReservation;
@@ -35,9 +37,10 @@ pub(super) enum Filter {
     Propagation,
     NodeNetworks,
     Options,
+    Abilities,
 }
 
-const ALL: [Filter; 12] = [
+const ALL: [Filter; 13] = [
     Filter::Ready,
     Filter::Resources,
     Filter::Plugin,
@@ -50,14 +53,14 @@ const ALL: [Filter; 12] = [
     Filter::Propagation,
     Filter::NodeNetworks,
     Filter::Options,
+    Filter::Abilities,
 ];
 
 /// Number of nodes that each filter refuses.
 pub(super) type Failures = [u32; ALL.len()];
 
 impl Filter {
-    /// Explanation for a number of nodes. `cause` is the reason why one of them runs no containers,
-    /// if known.
+    /// Explanation for a number of nodes. `cause` is the [`Pipeline::cause`] of one of them.
     pub(super) fn explain(self, nodes: u32, cause: &str) -> String {
         let counted = if nodes == 1 {
             "1 node".to_owned()
@@ -71,6 +74,8 @@ impl Filter {
             Self::Constraints => format!("scheduling constraints not satisfied on {counted}"),
             Self::Platform if cause.is_empty() => format!("unsupported platform on {counted}"),
             Self::Platform => format!("unsupported platform on {counted}: {cause}"),
+            Self::Abilities if nodes == 1 => format!("1 node lacks {cause}"),
+            Self::Abilities => format!("{counted} lack what a task needs, such as {cause}"),
             Self::HostPort => format!("host-mode port already in use on {counted}"),
             Self::MaxReplicas => "max replicas per node limit exceed".to_owned(),
             Self::Payloads => {
@@ -93,7 +98,7 @@ impl Filter {
 }
 
 /// Explanation of all refusals: "no suitable node (…)", the most frequent reason first.
-pub(super) fn explain(failures: &Failures, cause: &str) -> String {
+pub(super) fn explain(failures: &Failures, cause: impl Fn(Filter) -> String) -> String {
     let mut reasons: Vec<(u32, Filter)> = failures
         .iter()
         .copied()
@@ -103,7 +108,7 @@ pub(super) fn explain(failures: &Failures, cause: &str) -> String {
     reasons.sort_by_key(|(nodes, _)| std::cmp::Reverse(*nodes));
     let texts: Vec<String> = reasons
         .into_iter()
-        .map(|(nodes, filter)| filter.explain(nodes, cause))
+        .map(|(nodes, filter)| filter.explain(nodes, &cause(filter)))
         .collect();
     if texts.is_empty() {
         "no suitable node".to_owned()
@@ -130,10 +135,11 @@ pub(super) struct Pipeline<'t> {
     has_node_networks: bool,
     /// What a node has to know for the labels and the log driver.
     options: Option<Feature>,
+    needs: Vec<Ability>,
 }
 
 impl<'t> Pipeline<'t> {
-    pub(super) fn new(template: &'t Template) -> Self {
+    pub(super) fn new(view: &Store, template: &'t Template) -> Self {
         let placement = &template.spec.placement;
         let mounts = &template.spec.container.mounts;
         let networks = &template.spec.networks;
@@ -156,6 +162,7 @@ impl<'t> Pipeline<'t> {
             propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
             options: template.spec.feature(),
+            needs: demands::needs(view, template),
         }
     }
 
@@ -166,9 +173,20 @@ impl<'t> Pipeline<'t> {
             .find(|filter| !self.passes(*filter, view, row, copies))
     }
 
+    /// What a node that a filter refuses has said about that; empty if nothing.
+    pub(super) fn cause(&self, filter: Filter, node: &Node) -> String {
+        match filter {
+            Filter::Platform => self.no_containers(node).to_owned(),
+            Filter::Abilities => first_lack(node, &self.needs)
+                .map(|(ability, reason)| format!("{}: {reason}", ability.name()))
+                .unwrap_or_default(),
+            _ => String::new(),
+        }
+    }
+
     /// Reason why a node does not offer its own platform, if the template needs that one; empty if
     /// unknown.
-    pub(super) fn cause<'n>(&self, node: &'n Node) -> &'n str {
+    fn no_containers<'n>(&self, node: &'n Node) -> &'n str {
         let is_wanted = self
             .platforms
             .iter()
@@ -227,14 +245,15 @@ impl<'t> Pipeline<'t> {
                 Some(constraint) => format!("does not satisfy {constraint}"),
                 None => "cannot satisfy a constraint that is not valid".into(),
             },
-            Filter::Platform if !self.cause(node).is_empty() => {
-                format!("runs no containers: {}", self.cause(node))
+            Filter::Platform if !self.no_containers(node).is_empty() => {
+                format!("runs no containers: {}", self.no_containers(node))
             }
             Filter::Platform => {
                 let wanted: Vec<String> = self.platforms.iter().map(name).collect();
                 let own = name(&node.description.platform);
                 format!("is {own}; the image is for {}", wanted.join(", "))
             }
+            Filter::Abilities => format!("lacks {}", self.cause(filter, node)),
             Filter::HostPort => "has a task with the same host-mode port".into(),
             Filter::MaxReplicas => format!("has the maximum of {} replicas", self.max_replicas),
             Filter::Payloads
@@ -275,6 +294,7 @@ impl<'t> Pipeline<'t> {
             Filter::Propagation => !self.propagates || knows(Feature::BindPropagation),
             Filter::NodeNetworks => !self.has_node_networks || knows(Feature::NodeNetworks),
             Filter::Options => self.options.is_none_or(knows),
+            Filter::Abilities => first_lack(row.node, &self.needs).is_none(),
         }
     }
 }
@@ -289,7 +309,7 @@ pub(crate) fn suitable_nodes(view: &Store, spec: &ServiceSpec) -> BTreeMap<NodeI
         spec: Arc::new(spec.task.clone()),
         endpoint: spec.endpoint.clone(),
     };
-    let (pipeline, mut table) = (Pipeline::new(&template), Table::new(view));
+    let (pipeline, mut table) = (Pipeline::new(view, &template), Table::new(view));
     table.count_generic(view);
     let is_allowed = |row: &&Row<'_>| {
         let mut lasting = [Filter::Constraints, Filter::Platform].into_iter();
@@ -358,17 +378,18 @@ mod tests {
 
     #[test]
     fn explanations_match_swarm() {
-        assert_eq!(explain(&[0; ALL.len()], ""), "no suitable node");
+        let no_cause = |_| String::new();
+        assert_eq!(explain(&[0; ALL.len()], no_cause), "no suitable node");
         assert_eq!(
-            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], no_cause),
             "no suitable node (1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0], ""),
+            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0], no_cause),
             "no suitable node (scheduling constraints not satisfied on 3 nodes; insufficient resources on 2 nodes; 1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0, 0], ""),
+            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0, 0, 0], no_cause),
             "no suitable node (max replicas per node limit exceed; unsupported platform on 1 node; host-mode port already in use on 1 node)"
         );
     }

@@ -118,8 +118,10 @@ impl Group<'_> {
             let mut placed = self.view.placed(&template.service);
             let copies = placed.find(|(id, _)| *id == node.id);
             let copies = copies.map_or(0, |(_, placed)| placed.active);
-            if let Some(filter) = Pipeline::new(template).check(self.view, row, copies) {
-                let (service, why) = (&template.annotations.name, filter.explain(1, ""));
+            let pipeline = Pipeline::new(self.view, template);
+            if let Some(filter) = pipeline.check(self.view, row, copies) {
+                let service = &template.annotations.name;
+                let why = filter.explain(1, &pipeline.cause(filter, node));
                 let spec = self.view.service(&template.service).map(|it| &*it.spec);
                 let elsewhere = spec.filter(|it| kept::pinned(it) != Some(node.id));
                 let why = elsewhere.and_then(kept::pinning_path).map_or(why, |path| {

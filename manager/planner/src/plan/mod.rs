@@ -16,6 +16,7 @@ pub(crate) mod backups;
 mod claims;
 mod converged;
 mod cron;
+mod demands;
 pub mod diagnosis;
 mod emit;
 mod filter;
@@ -59,6 +60,8 @@ mod backup_tests;
 mod claim_tests;
 #[cfg(test)]
 mod cron_tests;
+#[cfg(test)]
+mod demand_tests;
 #[cfg(test)]
 mod diagnosis_tests;
 #[cfg(test)]

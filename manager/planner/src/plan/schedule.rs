@@ -7,11 +7,12 @@
 
 use super::addresses::Addresses;
 use super::claims::Claims;
+use super::demands::{self, first_lack};
 use super::filter::{self, Failures, Filter, Pipeline};
 use super::generic::Claim;
 use super::nodes::{Row, Table};
 use super::rebalance;
-use super::spread::{Branch, Key};
+use super::spread::{Branch, Key, MAX_FAILURES};
 use super::together::bound_node;
 use super::work::{Create, Op, Work};
 use crate::Store;
@@ -136,7 +137,7 @@ fn place_service<'a>(
     let shortage = addresses.shortage(&batch.template.spec.networks);
     let shortage = shortage.or_else(|| table.budgets.shortage(batch.template));
     let text = shortage.unwrap_or_else(|| {
-        let text = filter::explain(&batch.failures(table), batch.cause(table));
+        let text = filter::explain(&batch.failures(table), |filter| batch.cause(filter, table));
         text.into()
     });
     for create in missing {
@@ -211,10 +212,19 @@ impl<'t> Batch<'t> {
                 *count = failures;
             }
         }
+
+        // A node that lacks a wish ranks like one on which the tasks keep failing.
+        let wishes = demands::wishes(view, work.service, template);
+        for (row, count) in table.rows.iter().zip(&mut failed) {
+            if first_lack(row.node, &wishes).is_some() {
+                *count = count.saturating_add(MAX_FAILURES);
+            }
+        }
+
         Self {
             view,
             template,
-            pipeline: Pipeline::new(template),
+            pipeline: Pipeline::new(view, template),
             copies,
             failed,
             packs: is_binpack(&work.service.spec.annotations.labels),
@@ -356,7 +366,13 @@ impl<'t> Batch<'t> {
                     addresses: addresses.take(networks),
                 })
             }
-            Err(filter) => Err(filter.explain(1, self.cause_on(node, table)).into()),
+            Err(filter) => {
+                let cause = self
+                    .view
+                    .node(&node)
+                    .map(|it| self.pipeline.cause(filter, it));
+                Err(filter.explain(1, &cause.unwrap_or_default()).into())
+            }
         }
     }
 
@@ -451,21 +467,14 @@ impl<'t> Batch<'t> {
         })
     }
 
-    /// Reason why a node with the wanted platform does not offer it; the first one found.
-    fn cause<'n>(&self, table: &Table<'n>) -> &'n str {
-        table
-            .rows
-            .iter()
-            .map(|row| self.pipeline.cause(row.node))
-            .find(|cause| !cause.is_empty())
-            .unwrap_or_default()
-    }
-
-    fn cause_on<'n>(&self, node: NodeId, table: &Table<'n>) -> &'n str {
-        table
-            .find(&node)
-            .and_then(|at| table.rows.get(at))
-            .map_or("", |row| self.pipeline.cause(row.node))
+    /// The first cause that a node has given for which a filter refuses it.
+    fn cause(&self, filter: Filter, table: &Table<'_>) -> String {
+        let is_refused = |(row, copies): &(&Row<'_>, &u32)| {
+            self.pipeline.check(self.view, row, **copies) == Some(filter)
+        };
+        let refused = table.rows.iter().zip(&self.copies).filter(is_refused);
+        let mut causes = refused.map(|(row, _)| self.pipeline.cause(filter, row.node));
+        causes.find(|cause| !cause.is_empty()).unwrap_or_default()
     }
 
     /// Number of nodes that each filter refuses now.

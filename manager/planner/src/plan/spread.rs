@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
 /// Number of recent failures of a service from which a node comes last (SwarmKit's `maxFailures`).
-const MAX_FAILURES: u32 = 5;
+pub(super) const MAX_FAILURES: u32 = 5;
 
 /// Sort key of a node, the best first. The last part is the index in the table, which makes the
 /// order total.

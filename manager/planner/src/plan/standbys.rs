@@ -4,6 +4,7 @@
 //! Invariant: a standby changes only while the home is up and has its volumes. Otherwise its copy may be the
 //! only one.
 
+use super::demands::{self, first_lack};
 use super::emit::Piece;
 use super::groups::{Group, Groups, check_version};
 use super::loops::Input;
@@ -244,6 +245,14 @@ impl Choice<'_> {
                 .filter(|row| row.node.id != group.home)
         };
         let unfit = |row: &Row<'_>| group.check_standby(row, settings.apart).err();
+        let wishes = group.templates.values().filter_map(|template| {
+            Some(demands::wishes(
+                view,
+                view.service(&template.service)?,
+                template,
+            ))
+        });
+        let wishes = Vec::from_iter(wishes.flatten());
         let rank = |row: &&Row<'_>| {
             let node = row.node.id;
             let is_needed = standbys::check_quorum(view, [node, node]).is_err();
@@ -251,6 +260,7 @@ impl Choice<'_> {
             (
                 is_needed && settings.window.is_some(),
                 Some(node) != current,
+                first_lack(row.node, &wishes).is_some(),
                 load,
             )
         };

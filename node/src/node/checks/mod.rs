@@ -13,6 +13,7 @@ pub(crate) use probes::{Probes, retry};
 pub(crate) use report::report;
 
 use crate::node::Node;
+use futures_util::future::OptionFuture;
 use wsw_api::problem::{Report, Warning};
 use wsw_dockerapi::backend::SwarmState;
 
@@ -35,10 +36,12 @@ fn of_parts(node: &Node) -> impl Iterator<Item = Warning> + use<> {
         .chain(node.port_problem.lock().clone())
 }
 
-/// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first.
+/// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first, and the
+/// network of containers is tested.
 pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<Warning> {
     if probe {
-        node.probes.run(node, false).await;
+        let proved = OptionFuture::from(node.runtime.proof().map(|proof| proof.run()));
+        tokio::join!(node.probes.run(node, false), proved);
     }
     let (kernel, paths) = (node.host.kernel_version.clone(), node.paths.clone());
     let (description, disks) = (node.description(), node.disks.clone());

@@ -56,6 +56,27 @@ fn failing(known: &mut BTreeMap<String, Requests>, routes: Vec<RouteCounts>) -> 
 
 /// Runs until it is dropped.
 pub(crate) async fn report(node: Weak<Node>, worker: Worker) {
+    tokio::join!(
+        report_lacks(&node, &worker),
+        report_problems(&node, &worker)
+    );
+}
+
+/// Passes the result of each proof of the data plane on to the scheduler.
+async fn report_lacks(node: &Weak<Node>, worker: &Worker) {
+    let lacks = node
+        .upgrade()
+        .and_then(|node| Some(node.runtime.proof()?.lacks()));
+    let Some(mut lacks) = lacks else { return };
+    loop {
+        worker.describe().await;
+        if lacks.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn report_problems(node: &Weak<Node>, worker: &Worker) {
     let mut requests = BTreeMap::new();
     loop {
         let counts = worker.gateway().counts().await;

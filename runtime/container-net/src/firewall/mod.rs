@@ -105,6 +105,8 @@ struct State {
     /// The rules of the bridges have to be written again.
     is_stale: bool,
     uses_iptables: bool,
+    /// Bridges without rules, which routing rules cut off instead.
+    sealed: Vec<Bridge>,
     /// Scripts of other modules' tables, by name.
     kept: BTreeMap<String, String>,
     /// Those that have to be run again.
@@ -210,6 +212,34 @@ impl Firewall {
         Ok(())
     }
 
+    /// Like [`Self::apply`], but it also succeeds if the bridge has no rules and is cut off from everything but
+    /// the node. Blocking.
+    pub(crate) fn guard(self: &Arc<Self>, interface: &str) -> Result<(), String> {
+        self.apply().or_else(|error| {
+            let state = self.state.lock();
+            let mut guarded = state.written.iter().chain(&state.sealed);
+            let is_guarded = guarded.any(|bridge| bridge.interface == interface);
+            is_guarded.then_some(()).ok_or(error)
+        })
+    }
+
+    /// Returns true while the rules of the bridges cannot be written. Never waits for a program.
+    pub fn has_failed(&self) -> bool {
+        self.problems.lock().rules.is_some()
+    }
+
+    /// Writes the rules that one bridge would have into the calling thread's namespace, which is not the
+    /// node's and forwards already. Blocking.
+    pub(crate) fn rehearse(&self, bridge: Bridge) -> Result<(), String> {
+        let mut state = State {
+            wanted: [(Owner::DefaultBridge, vec![bridge])].into(),
+            guests: self.state.lock().guests,
+            ..State::default()
+        };
+        // No directory has records for that namespace.
+        Self::new(&self.id, Path::new("/dev/null")).write_bridges(&mut state)
+    }
+
     /// Removes all rules, once no container is left. Blocking.
     pub(crate) fn close(self: &Arc<Self>) {
         let mut state = self.state.lock();
@@ -275,6 +305,9 @@ impl Firewall {
     fn write(&self, state: &mut State) -> Result<(), String> {
         let written = self.write_bridges(state);
         state.is_stale = written.is_err();
+        if written.is_err() {
+            self.seal(state);
+        }
         let problem = written.as_ref().err().map(|error| {
             Warning::new(
                 format!("cannot write firewall rules: {error}"),
@@ -283,6 +316,26 @@ impl Firewall {
         });
         report(&mut self.problems.lock().rules, problem);
         written
+    }
+
+    /// Cuts off the bridges that have no rules yet.
+    fn seal(&self, state: &mut State) {
+        let mut bare: Vec<Bridge> = state.wanted.values().flatten().cloned().collect();
+        bare.retain(|bridge| {
+            let mut written = state.written.iter();
+            !written.any(|other| other.interface == bridge.interface)
+        });
+        // The rules of iptables that an earlier daemon process has left set no marks.
+        if bare == state.sealed || iptables::is_in_place(&self.id, &bare) {
+            return;
+        }
+
+        let sealed = routing::replace(&state.sealed, &Vec::from_iter(&bare))
+            .and_then(|()| routing::exclude(state.guests, &state.sealed, &bare));
+        match sealed {
+            Ok(()) => state.sealed = bare,
+            Err(error) => tracing::debug!(%error, "cannot cut off bridges without rules"),
+        }
     }
 
     fn write_bridges(&self, state: &mut State) -> Result<(), String> {
@@ -318,7 +371,11 @@ impl Firewall {
         }
         let mut marked: Vec<&Bridge> = bridges.iter().collect();
         marked.retain(|bridge| prepare_bridge(&bridge.interface) && !state.uses_iptables);
-        if let Err(error) = routing::replace(&state.written, &marked) {
+        // An earlier daemon process may have sealed any of them.
+        let sealed = std::mem::take(&mut state.sealed);
+        let known = [&state.written[..], &sealed, &bridges].concat();
+        let _ = routing::exclude(state.guests, &known, &[]);
+        if let Err(error) = routing::replace(&known, &marked) {
             tracing::warn!(%error, "no policy routing: networks are not isolated while the firewall is reloaded");
         }
         forwarded.iter().copied().for_each(forwarding::enable);

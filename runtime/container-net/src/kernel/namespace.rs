@@ -1,4 +1,4 @@
-//! Named network namespaces: files on which the kernel's namespace is mounted.
+//! Network namespaces. Named ones are files on which the kernel's namespace is mounted.
 //!
 //! Owns: making, entering and removing them. A thread of its own moves into the namespace and exits
 //! there, so no other thread ever changes its network.
@@ -8,14 +8,45 @@ use parking_lot::Mutex;
 use rustix::mount::{UnmountFlags, unmount};
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
-use std::path::Path;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::path::{Path, PathBuf};
 use wsw_archive::files;
 
 /// Stack of the threads: they start programs and hold one netlink answer on the heap.
 const STACK: usize = 256 << 10;
 /// Type of the file system of namespaces (`NSFS_MAGIC`).
 const NSFS: u64 = 0x6e73_6673;
+
+/// Namespace that lasts as long as this value, and the sockets in it.
+pub(crate) struct Unnamed(File);
+
+impl Unnamed {
+    pub fn new() -> io::Result<Self> {
+        in_thread(|| {
+            leave_network()?;
+            File::open("/proc/thread-self/ns/net").map(Self)
+        })
+    }
+
+    /// Stands for a name, in this process.
+    pub fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.0.as_raw_fd()).into()
+    }
+
+    /// See [`enter`].
+    pub fn enter<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        enter(&self.path(), work)
+    }
+}
+
+impl AsFd for Unnamed {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.0.as_fd()
+    }
+}
 
 /// Creates a named namespace and opens a socket in it.
 pub(crate) fn make(path: &Path) -> io::Result<Socket> {

@@ -198,8 +198,12 @@ impl DefaultBridge {
         let subnet = self.bring_up(&mut state)?;
         let address = self.take_address(&mut state, subnet, task)?;
         drop(state);
-        // Without rules the container still reaches the node, and `info` has a warning.
-        let _ = self.firewall.apply();
+        // Without rules the container reaches only the node, and `info` has a warning.
+        self.firewall.guard(self.name()).map_err(|error| {
+            Error::Temporary(format!(
+                "cannot write the firewall rules that isolate it: {error}"
+            ))
+        })?;
         let (network, ipv6) = (self.network(subnet), self.ipv6_of(task));
         let options = InterfaceOptions::of(&endpoint.options);
         let connecting = |error| failed("connect a container", &error);

@@ -69,7 +69,8 @@ pub(super) fn prepare_router(path: &Path) -> Result<()> {
         .map_err(|e| Error::io("make the network between containers", &e))
 }
 
-fn configure() -> io::Result<()> {
+/// Makes the calling thread's namespace a router.
+pub(super) fn configure() -> io::Result<()> {
     for (name, value) in SETTINGS {
         set(name, value)?;
     }

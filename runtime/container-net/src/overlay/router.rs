@@ -109,6 +109,11 @@ impl Router {
         self.missing.as_deref()
     }
 
+    /// Returns true while a change of the networks cannot be applied.
+    pub fn has_failed(&self) -> bool {
+        self.lock().problem.is_some()
+    }
+
     /// Reason why plain networks do not reach other nodes; none while there are no such networks.
     pub fn plain_problem(&self) -> Option<String> {
         self.lock().plain_problem.clone()

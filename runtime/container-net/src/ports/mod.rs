@@ -20,6 +20,8 @@ mod probe;
 mod queue;
 mod rules;
 
+pub(crate) use rules::{sample_clients, sample_port};
+
 use crate::firewall::Firewall;
 use crate::interface::{OpenPort, PortOwner};
 use crate::kernel::conntrack::{self, RetiredFlows};
@@ -32,6 +34,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
+use wsw_api::ability::Ability;
 use wsw_api::overlay::shim::Target;
 use wsw_api::problem::Warning;
 use wsw_api::spec::Protocol;
@@ -170,19 +173,27 @@ impl Ports {
         }
     }
 
-    /// Warnings for `info`.
-    pub fn problems(&self) -> Vec<Warning> {
+    /// Warnings for `info`, each with what the node lacks.
+    pub fn problems(&self) -> Vec<(Ability, Warning)> {
+        const REFUSED: &str = "the kernel does not forward all published ports, so they are slower and close with the daemon";
+        const HIDDEN: &str =
+            "containers do not see the addresses of clients that other nodes pass on";
+
         let state = self.lock();
-        let refused = state.refused.iter().map(|(_, why)| {
-            format!("the kernel does not forward all published ports, so they are slower and close with the daemon: {why}")
-        });
-        let hidden = state.clients_problem.iter().map(|why| {
-            format!(
-                "containers do not see the addresses of clients that other nodes pass on: {why}"
-            )
-        });
-        let warning = |problem| Warning::new(problem, program::nft_fix());
-        refused.chain(hidden).map(warning).collect()
+        let refused = state.refused.as_ref().map(|(_, why)| why);
+        let all = [
+            (Ability::PortForwarding, REFUSED, refused),
+            (
+                Ability::ClientAddresses,
+                HIDDEN,
+                state.clients_problem.as_ref(),
+            ),
+        ];
+        let warning = |(ability, effect, why): (_, _, Option<&String>)| {
+            let problem = format!("{effect}: {}", why?);
+            Some((ability, Warning::new(problem, program::nft_fix())))
+        };
+        all.into_iter().filter_map(warning).collect()
     }
 
     /// Begins to write rules.
@@ -231,7 +242,7 @@ impl Ports {
             this.write_ports(&mut flows);
 
             let problems = this.problems();
-            for Warning { problem, .. } in problems.iter().filter(|it| !known.contains(it)) {
+            for (_, Warning { problem, .. }) in problems.iter().filter(|it| !known.contains(it)) {
                 tracing::warn!(problem, "cannot write a rule for published ports");
             }
             if problems.is_empty() {

@@ -3,11 +3,14 @@
 //! Invariant: a script changes all rules in one transaction, and keeps the values of the counters.
 
 use super::plan::Forward;
+use crate::interface::OpenPort;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
-use wsw_api::ServiceId;
 use wsw_api::overlay::client_address::OPTION_START;
+use wsw_api::overlay::shim::Target;
+use wsw_api::spec::Protocol;
 use wsw_api::standalone::Owner;
+use wsw_api::{ServiceId, TaskId};
 
 /// Counter of the connections to all services.
 pub(super) const TOTAL: &str = "services";
@@ -77,6 +80,36 @@ pub(super) fn ports(table: &str, forwards: &[Forward], existing: &BTreeSet<Strin
         script += &chains("ip6", table, "::1", &ipv6);
     }
     script
+}
+
+/// The script of [`clients`] for a [proof](crate::proof).
+pub(crate) fn sample_clients() -> String {
+    clients("wsw_clients", 0)
+}
+
+/// The script of [`ports`] for a [proof](crate::proof), with one task of a service.
+pub(crate) fn sample_port(published: u16, (address, target): (Ipv4Addr, u16)) -> String {
+    let service = ServiceId::from_bytes([1; 16]);
+    let forward = Forward {
+        port: OpenPort {
+            protocol: Protocol::Tcp,
+            address: None,
+            port: published,
+            service,
+            target,
+            remote_tasks: 0,
+            may_sleep: false,
+        },
+        targets: vec![Target {
+            service,
+            task: TaskId::from_bytes([2; 16]),
+            address: address.into(),
+            in_router: false,
+            proxy_protocol: false,
+            subnets: None,
+        }],
+    };
+    ports("wsw_ports", &[forward], &BTreeSet::new())
 }
 
 /// What a port's rules need of the kernel beyond DNAT for IPv4: IPv6, a look at sockets, and counting in turn.

@@ -1,0 +1,124 @@
+//! Scenarios of nodes that lack something that tasks need or wish for.
+
+use super::diagnosis::refusals;
+use crate::fixture::{World, node_id, spec};
+use std::sync::Arc;
+use wsw_api::ability::Ability;
+use wsw_api::id::ServiceId;
+use wsw_api::spec::{Platform, PortConfig, ServiceMode, ServiceSpec};
+
+fn lack(world: &mut World, node: u64, ability: Ability) {
+    world.set_node(node, |node| {
+        Arc::make_mut(&mut node.description).announce(&ability.lacking("no such thing"));
+    });
+    world.settle();
+}
+
+fn regain(world: &mut World, node: u64, ability: Ability) {
+    world.set_node(node, |node| {
+        let description = Arc::make_mut(&mut node.description);
+        description.engine_labels.remove(ability.label());
+    });
+    world.settle();
+}
+
+fn platform(os: &str) -> Platform {
+    Platform {
+        os: os.into(),
+        architecture: if os == "linux" { "amd64" } else { "wasm" }.into(),
+    }
+}
+
+/// Two nodes that run both kinds of tasks. The first lacks something.
+fn world_without(ability: Ability) -> World {
+    let mut world = World::latest(2);
+    for node in [1, 2] {
+        world.set_node(node, |node| {
+            Arc::make_mut(&mut node.description).platforms = ["linux", "wasi"].map(platform).into();
+        });
+    }
+    lack(&mut world, 1, ability);
+    world
+}
+
+/// Two replicas with a memory limit.
+fn limited(name: &str, os: &str) -> ServiceSpec {
+    let mut spec = spec(name, 2);
+    spec.task.placement.platforms = vec![platform(os)];
+    spec.task.resources.limits.memory_bytes = 64 << 20;
+    spec
+}
+
+/// Running tasks on each node.
+fn running(world: &mut World, service: ServiceId) -> [u32; 2] {
+    world.settle();
+    [1, 2].map(|node| {
+        let mut placed = world.store.placed(&service);
+        let own = placed.find(|(id, _)| *id == node_id(node));
+        own.map_or(0, |(_, placed)| placed.running)
+    })
+}
+
+#[test]
+fn only_tasks_that_need_it_skip_a_node_that_lacks_something() {
+    let mut world = world_without(Ability::MemoryLimit);
+    let mut unlimited = limited("free", "linux");
+    unlimited.task.resources.limits.memory_bytes = 0;
+    let mut unknown = limited("unknown", "linux");
+    unknown.task.placement.platforms.clear();
+
+    for (spec, expected) in [
+        (limited("box", "linux"), [0, 2]),
+        (limited("guest", "wasi"), [1, 1]),
+        (unlimited, [1, 1]),
+        (unknown, [0, 2]),
+    ] {
+        let name = spec.annotations.name.clone();
+        let service = world.create(spec);
+        assert_eq!(running(&mut world, service), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_task_waits_with_the_reason_until_its_node_has_what_it_needs() {
+    let mut world = world_without(Ability::Firewall);
+    let agent = world.create(ServiceSpec {
+        mode: ServiceMode::Global,
+        ..limited("agent", "linux")
+    });
+    assert_eq!(running(&mut world, agent), [0, 1]);
+    let shown = world.show(agent);
+    let reason = "1 node lacks a firewall for containers: no such thing";
+    assert!(shown.contains(reason), "{shown}");
+    let refused = refusals(&world.store, world.store.service(&agent).unwrap());
+    assert_eq!(
+        refused[0].1,
+        "lacks a firewall for containers: no such thing"
+    );
+
+    regain(&mut world, 1, Ability::Firewall);
+    assert_eq!(running(&mut world, agent), [1, 1]);
+
+    let before = world.show(agent);
+    lack(&mut world, 2, Ability::Firewall);
+    assert_eq!(world.show(agent), before, "what runs stays");
+}
+
+#[test]
+fn a_node_that_lacks_a_wish_is_the_last_choice() {
+    let mut world = world_without(Ability::PortForwarding);
+    let published = |name| {
+        let mut spec = limited(name, "linux");
+        spec.endpoint.ports = vec![PortConfig {
+            target: 80,
+            ..PortConfig::default()
+        }];
+        spec
+    };
+    let first = world.create(published("first"));
+    assert_eq!(running(&mut world, first), [0, 2]);
+
+    lack(&mut world, 2, Ability::PortForwarding);
+    let second = world.create(published("second"));
+    assert_eq!(running(&mut world, second), [1, 1]);
+}

@@ -1,0 +1,164 @@
+//! Proves with packets that the node's kernel and programs carry the traffic of containers.
+//!
+//! ```text
+//! client ─── node ═ bridge ─── container      NAT, a published port, a client's address, the fence, macvlan
+//! router ─── container                        an overlay network, in `overlay::proof`
+//! ```
+//! Invariants: the rules are written by the code that writes the real ones. All namespaces are new and have no
+//! names, so no packet leaves them, and nothing stays when the daemon dies.
+
+mod scene;
+
+use crate::firewall::Firewall;
+use crate::kernel::{has_ipv6, program};
+use crate::network::Network;
+use crate::overlay;
+use scene::Scene;
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+use wsw_api::ability::{Ability, Lack};
+use wsw_api::problem::Warning;
+
+/// Time after which a caller stops waiting for a proof, whose result still counts when it arrives.
+const PROOF_TIMEOUT: Duration = Duration::from_secs(45);
+/// Lacks that are a problem of the node, because most swarms use them.
+const COMMON: [Ability; 4] = [
+    Ability::Firewall,
+    Ability::Overlay,
+    Ability::PortForwarding,
+    Ability::ClientAddresses,
+];
+
+/// See the module's documentation.
+pub struct Proof {
+    firewall: Arc<Firewall>,
+    /// The daemon's settings allow DNAT.
+    has_dnat: bool,
+    /// Result of the last proof; empty before the first one.
+    lacks: watch::Sender<Vec<Lack>>,
+    /// Permit for one proof at a time.
+    running: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Proof {
+    pub fn new(network: &Network, has_dnat: bool) -> Arc<Self> {
+        Arc::new(Self {
+            firewall: network.firewall().clone(),
+            has_dnat,
+            lacks: watch::Sender::default(),
+            running: Arc::default(),
+        })
+    }
+
+    /// What the last proof has missed.
+    pub fn lacks(&self) -> watch::Receiver<Vec<Lack>> {
+        self.lacks.subscribe()
+    }
+
+    /// Returns true if the last proof has missed something that most swarms use.
+    pub fn has_failed(&self) -> bool {
+        has_common(&self.lacks.borrow())
+    }
+
+    /// Warnings for `info`, one for each cause, except for abilities that have one already.
+    pub fn warnings(&self, reported: &[Ability]) -> Vec<Warning> {
+        let lacks = self.lacks.borrow();
+        let mut by_reason = BTreeMap::<&str, Vec<&str>>::new();
+        for Lack { ability, reason } in lacks.iter() {
+            if COMMON.contains(ability) && !reported.contains(ability) {
+                by_reason.entry(reason).or_default().push(ability.name());
+            }
+        }
+
+        let warning = |(reason, names): (&str, Vec<&str>)| {
+            let problem = format!("this node lacks {}: {reason}", names.join(" and "));
+            Warning::new(problem, program::nft_fix())
+        };
+        by_reason.into_iter().map(warning).collect()
+    }
+
+    /// Replaces the result with that of a new proof.
+    pub async fn run(self: &Arc<Self>) {
+        let proved = async {
+            let permit = self.running.clone().lock_owned().await;
+            let (this, (done, finished)) = (self.clone(), oneshot::channel());
+            let work = move || {
+                // One failure may be a coincidence.
+                let first = Some(this.find_lacks()).filter(|lacks| !has_common(lacks));
+                let found = first.unwrap_or_else(|| this.find_lacks());
+                this.lacks
+                    .send_if_modified(|known| std::mem::replace(known, found) != *known);
+                drop(permit);
+                let _ = done.send(());
+            };
+
+            // The daemon's exit would wait for a blocking task of tokio.
+            match std::thread::Builder::new().name("proof".into()).spawn(work) {
+                Ok(_) => drop(finished.await),
+                Err(error) => tracing::warn!(%error, "cannot test the network of containers"),
+            }
+        };
+        let _ = tokio::time::timeout(PROOF_TIMEOUT, proved).await;
+    }
+
+    /// Blocking.
+    fn find_lacks(&self) -> Vec<Lack> {
+        let mut results = vec![(Ability::Overlay, overlay::prove())];
+        match Scene::build() {
+            Ok(scene) => {
+                results.push((Ability::Firewall, scene.prove_firewall(&self.firewall)));
+                if self.has_dnat {
+                    results.push((Ability::PortForwarding, scene.prove_port()));
+                }
+                results.push((Ability::ClientAddresses, scene.prove_client_address()));
+                results.push((Ability::Fence, scene.prove_fence()));
+                results.push((Ability::Macvlan, scene.prove_macvlan()));
+                results.push((Ability::PlainOverlay, scene.prove_vxlan()));
+            }
+            Err(error) => {
+                let error = io::Error::other(format!("cannot make a bridge: {error}"));
+                results.push((Ability::Firewall, Err(error)));
+            }
+        }
+
+        let failed = results.into_iter();
+        let failed = failed.filter_map(|(ability, result)| Some(ability.lacking(result.err()?)));
+        let ipv6 = (!has_ipv6()).then(|| Ability::Ipv6.lacking("the kernel has it disabled"));
+        failed.chain(ipv6).collect()
+    }
+}
+
+fn has_common(lacks: &[Lack]) -> bool {
+    lacks.iter().any(|lack| COMMON.contains(&lack.ability))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wsw_api::network::NetworkDefaults;
+    use wsw_test_support::prerequisites::Prerequisite::{Path, Program, Root};
+    use wsw_test_support::require;
+
+    #[test]
+    fn this_machine_carries_the_packets() {
+        require!(Root, Program("nft"), Path("/dev/net/tun"));
+        let directory = tempfile::tempdir().unwrap();
+        let network = Network::open(
+            directory.path(),
+            "ab",
+            Vec::new(),
+            &NetworkDefaults::default(),
+        );
+        let network = network.unwrap();
+        network.firewall().exclude_guests(Some(64_000));
+
+        let mut lacks = Proof::new(&network, true).find_lacks();
+        // Not every kernel is built with these.
+        let optional = [Ability::Macvlan, Ability::PlainOverlay, Ability::Ipv6];
+        lacks.retain(|lack| !optional.contains(&lack.ability));
+        assert_eq!(lacks, []);
+    }
+}

@@ -1,0 +1,133 @@
+//! What the containers of this node lack: for the scheduler, for `info`, and for a task that arrives all the same.
+//!
+//! Owns: the times at which the proof of the data plane is repeated.
+
+use super::Containers;
+use super::bundle::confine;
+use crate::executor::TaskRequest;
+use std::sync::Weak;
+use std::time::Duration;
+use wsw_api::ability::{Ability, Lack};
+use wsw_api::overlay::PLAIN_OPTION;
+use wsw_api::problem::Warning;
+use wsw_api::runtime::{Error, Result};
+use wsw_api::standalone::{HostOptions, Owner};
+
+/// Shortest and longest pause between two proofs while something fails.
+const PROOF_BACKOFF: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
+/// Interval at which a node whose proof has succeeded looks for rules that were refused since.
+const CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Proves the data plane now, and again while that or a real rule fails. Ends after the containers.
+pub(super) async fn keep_proved(containers: Weak<Containers>) {
+    let (mut pause, mut is_due) = (PROOF_BACKOFF.0, true);
+    while let Some(proof) = containers.upgrade().map(|it| it.proof.clone()) {
+        if is_due {
+            proof.run().await;
+        }
+
+        if is_due && proof.has_failed() {
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(PROOF_BACKOFF.1);
+        } else {
+            pause = PROOF_BACKOFF.0;
+            tokio::time::sleep(CHECK_INTERVAL).await;
+        }
+        is_due = proof.has_failed()
+            || containers
+                .upgrade()
+                .is_some_and(|it| it.has_refused_rules());
+    }
+}
+
+impl Containers {
+    fn has_refused_rules(&self) -> bool {
+        self.network.firewall().has_failed()
+            || self.router.has_failed()
+            || !self.ports.problems().is_empty()
+    }
+
+    pub(crate) fn lacks(&self) -> Vec<Lack> {
+        let lacks_init = confine::init(&self.tools.path).is_err();
+        let known = [
+            (Ability::Shim, self.shim_problem.clone()),
+            (Ability::Overlay, self.router.missing().map(str::to_owned)),
+            (Ability::PlainOverlay, self.router.plain_problem()),
+            (Ability::AppArmor, self.tools.apparmor.clone().err()),
+            (
+                Ability::Init,
+                lacks_init.then(|| "the package tini is not installed".to_owned()),
+            ),
+        ];
+
+        let known = known.into_iter();
+        let known = known.filter_map(|(ability, reason)| Some(ability.lacking(reason?)));
+        let proved = self.proof.lacks().borrow().clone();
+        known
+            .chain(proved)
+            .chain(self.missing_limits().lacks())
+            .collect()
+    }
+
+    /// Refuses a container that would run without its networks or limits. The scheduler does not know them
+    /// for an image of unknown kind.
+    pub(super) fn check_needs(&self, request: &TaskRequest) -> Result<()> {
+        let has_overlay = !request.networks.is_empty() && !request.spec.host_network;
+        if let Some(why) = self.router.missing().filter(|_| has_overlay) {
+            return Err(Error::Unsupported(format!(
+                "overlay networks: this node has none for containers: {why}"
+            )));
+        }
+
+        // As with Docker, its client was warned of discarded limits.
+        if Owner::of(request.task, request.service) == Owner::Standalone {
+            return Ok(());
+        }
+        let none = HostOptions::default();
+        let needs = Ability::of_limits(&request.spec.resources, request.host().unwrap_or(&none));
+        let mut lacks = self.missing_limits().lacks().into_iter();
+        match lacks.find(|lack| needs.contains(&lack.ability)) {
+            Some(Lack { ability, reason }) => Err(Error::Unsupported(format!(
+                "this node lacks {}: {reason}",
+                ability.name()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Warnings for `info`.
+    pub(crate) fn problems(&self) -> Vec<Warning> {
+        let (mut all, mut reported) = (Vec::new(), Vec::new());
+        if let Some(why) = &self.shim_problem {
+            all.push(Warning::new(
+                format!("containers cannot start: {why}"),
+                "install a supported version of containerd, and restart the daemon",
+            ));
+        }
+        if let Some(Warning { problem, fix }) = self.network.firewall().problem() {
+            reported.push(Ability::Firewall);
+            let problem = format!("containers cannot reach other machines: {problem}");
+            all.push(Warning::new(problem, fix));
+        }
+        if let Some(why) = self.router.missing() {
+            reported.push(Ability::Overlay);
+            all.push(Warning::new(
+                format!("no overlay networks for containers: {why}"),
+                "install nftables, run modprobe tun, and restart the daemon",
+            ));
+        }
+        if let Some(why) = self.router.plain_problem() {
+            all.push(Warning::new(
+                format!("networks with {PLAIN_OPTION}=true do not reach other nodes: {why}"),
+                "run modprobe vxlan, and free UDP port 4790",
+            ));
+        }
+        for (ability, warning) in self.ports.problems() {
+            reported.push(ability);
+            all.push(warning);
+        }
+
+        all.extend(self.proof.warnings(&reported));
+        all
+    }
+}
