@@ -41,6 +41,7 @@ abilities! {
     Shim "shim" "a working shim for containers",
     /// The default bridge, with its isolation and its NAT.
     Firewall "firewall" "a firewall for containers",
+    MetadataBlock "metadata-block" "a block of the cloud's metadata service",
     Overlay "overlay" "overlay networks",
     PlainOverlay "plain-overlay" "unencrypted overlay networks",
     Ipv6 "ipv6" "IPv6",

@@ -22,8 +22,7 @@ impl Network {
     /// Blocks a container on the default bridge, before it starts. Blocking.
     pub fn block_metadata(&self, task: TaskId) -> Result<()> {
         let block = || {
-            let write =
-                || program::run("nft", &["-f", "-"], Some(&inside())).map_err(io::Error::other);
+            let write = || program::nft(&inside()).map_err(io::Error::other);
             namespace::enter(&self.namespace(task), write)?;
             Socket::open()?.set_group(&default_veth(task), GROUP)?;
             let script = on_bridge(&self.firewall().table(NAME));
@@ -36,6 +35,11 @@ impl Network {
             )
         })
     }
+}
+
+/// Both scripts, for a [proof](crate::proof) that the kernel accepts them.
+pub(crate) fn sample() -> String {
+    inside() + &on_bridge(NAME)
 }
 
 /// Returns the rules that give packets for the metadata services this verdict.

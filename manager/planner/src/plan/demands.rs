@@ -107,6 +107,10 @@ fn of_networks(view: &Store, template: &Template) -> Vec<Ability> {
         (Ability::Macvlan, !lans.is_empty()),
         (Ability::Ipv6, has_ipv6),
         (Ability::Firewall, has_bridge),
+        (
+            Ability::MetadataBlock,
+            has_bridge && view.blocks_metadata(&template.service),
+        ),
     ];
     let needed = all.into_iter().filter(|(_, is_needed)| *is_needed);
     needed.map(|(ability, _)| ability).collect()

@@ -115,6 +115,7 @@ impl Proof {
                 }
                 results.push((Ability::ClientAddresses, scene.prove_client_address()));
                 results.push((Ability::Fence, scene.prove_fence()));
+                results.push((Ability::MetadataBlock, scene.prove_metadata_block()));
                 results.push((Ability::Macvlan, scene.prove_macvlan()));
                 results.push((Ability::PlainOverlay, scene.prove_vxlan()));
             }

@@ -6,7 +6,7 @@ use crate::kernel::connection::{Server, client};
 use crate::kernel::namespace::Unnamed;
 use crate::kernel::netlink::{Pair, Socket};
 use crate::kernel::{program, socket_option};
-use crate::ports;
+use crate::{metadata, ports};
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::AsFd;
@@ -154,6 +154,11 @@ impl Scene {
             (false, _) => Err(io::Error::other("its rules stop a test packet too early")),
             (true, true) => Err(io::Error::other("its rules do not stop a test packet")),
         }
+    }
+
+    /// The kernel accepts the rules. Nothing is ever sent to such an address.
+    pub fn prove_metadata_block(&self) -> io::Result<()> {
+        self.write(metadata::sample())
     }
 
     pub fn prove_macvlan(&self) -> io::Result<()> {
