@@ -43,7 +43,7 @@ pub(super) async fn keep_proved(containers: Weak<Containers>) {
 impl Containers {
     fn has_refused_rules(&self) -> bool {
         self.network.firewall().has_failed()
-            || self.router.has_failed()
+            || self.router.problem().is_some()
             || !self.ports.problems().is_empty()
     }
 
@@ -115,6 +115,10 @@ impl Containers {
                 format!("no overlay networks for containers: {why}"),
                 "install nftables, run modprobe tun, and restart the daemon",
             ));
+        }
+        if let Some(warning) = self.router.problem() {
+            reported.push(Ability::Overlay);
+            all.push(warning);
         }
         if let Some(why) = self.router.plain_problem() {
             all.push(Warning::new(

@@ -11,7 +11,7 @@ use crate::kernel::namespace::Unnamed;
 use crate::kernel::netlink::Socket;
 use std::collections::BTreeSet;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 use wsw_api::network::FIRST_NUMBER;
 use wsw_api::overlay::{DEFAULT_MTU, NetworkRow, PoolRow, ServiceRow, Table, TableChange, TaskRow};
@@ -22,19 +22,20 @@ const BASE: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 0);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 1);
 const VIP: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 2);
 const ADDRESS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 3);
+const RANGE: Ipv6Addr = Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0);
 const NODE: NodeId = NodeId::from_bytes([1; 16]);
 const SERVICE: ServiceId = ServiceId::from_bytes([2; 16]);
 const TASK: TaskId = TaskId::from_bytes([3; 16]);
 
-/// Blocking.
-pub(crate) fn prove() -> io::Result<()> {
+/// Writes the rules for IPv4, and those for IPv6 if asked to. Blocking.
+pub(crate) fn prove(with_ipv6: bool) -> io::Result<()> {
     if let Some(why) = probe::missing() {
         return Err(io::Error::other(why));
     }
     let (router, container) = (Unnamed::new()?, Unnamed::new()?);
     router.enter(namespace::configure)?;
 
-    let network = network();
+    let network = network(with_ipv6);
     let attachments = Attachments {
         networks: vec![NetworkInterface {
             network: network.clone(),
@@ -66,7 +67,7 @@ pub(crate) fn prove() -> io::Result<()> {
     Server::listen(&container)?.receives(&client(&container)?, (VIP, Server::PORT).into(), GATEWAY)
 }
 
-fn network() -> Arc<NetworkRow> {
+fn network(with_ipv6: bool) -> Arc<NetworkRow> {
     Arc::new(NetworkRow {
         id: NetworkId::from_bytes([4; 16]),
         name: "proof".into(),
@@ -74,7 +75,7 @@ fn network() -> Arc<NetworkRow> {
             subnet: Subnet::v4(BASE, 24),
             gateway: GATEWAY,
         }],
-        ipv6: None,
+        ipv6: Subnet::new(RANGE.into(), 64).filter(|_| with_ipv6),
         mtu: DEFAULT_MTU,
         internal: false,
         number: FIRST_NUMBER,

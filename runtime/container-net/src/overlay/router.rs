@@ -15,8 +15,8 @@ use super::state::State;
 use super::sync::{self, Kernel};
 use super::{dns, probe, shim_record};
 use crate::interface::AdoptedTunnels;
-use crate::kernel::has_ipv6;
 use crate::kernel::namespace as namespaces;
+use crate::kernel::{has_ipv6, program};
 use crate::net_shim::NetShim;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
@@ -24,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use wsw_api::overlay::shim::State as ShimState;
+use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::{NetworkId, NodeId, TaskId};
 use wsw_archive::files;
@@ -46,6 +47,8 @@ pub struct Router {
     pub(super) wake: Arc<Notify>,
     /// Version of the state that kernel and net shim have.
     pub(super) applied: watch::Sender<u64>,
+    /// Version of the state that the net shim has, which is all that networks of this node need.
+    pub(super) named: watch::Sender<u64>,
     /// Notified when the net shim has begun to carry packets.
     pub(super) carrying: Notify,
     /// Reason why this node has no overlay networks.
@@ -87,6 +90,7 @@ impl Router {
             kernel: tokio::sync::Mutex::new(kernel),
             wake: Arc::default(),
             applied: watch::Sender::new(0),
+            named: watch::Sender::new(0),
             carrying: Notify::new(),
             missing: probe::missing(),
         });
@@ -109,9 +113,11 @@ impl Router {
         self.missing.as_deref()
     }
 
-    /// Returns true while a change of the networks cannot be applied.
-    pub fn has_failed(&self) -> bool {
-        self.lock().problem.is_some()
+    /// Warning for `info` while the kernel does not take the rules.
+    pub fn problem(&self) -> Option<Warning> {
+        let why = self.lock().rules_problem.clone()?;
+        let problem = format!("overlay networks do not work: {why}");
+        Some(Warning::new(problem, program::nft_fix()))
     }
 
     /// Reason why plain networks do not reach other nodes; none while there are no such networks.
@@ -133,14 +139,19 @@ impl Router {
 
     /// Waits until a connected container can reach others, and they it.
     pub async fn ready(&self, task: TaskId) -> Result<()> {
-        let wanted = {
+        let (wanted, is_in_overlay) = {
             let state = self.lock();
             if !state.has_names(task) {
                 return Ok(());
             }
-            state.version
+            (state.version, state.containers.contains_key(&task))
         };
-        let mut applied = self.applied.subscribe();
+        let progress = if is_in_overlay {
+            &self.applied
+        } else {
+            &self.named
+        };
+        let mut applied = progress.subscribe();
         let done = applied.wait_for(|version| *version >= wanted);
         let is_done = matches!(tokio::time::timeout(READY_TIMEOUT, done).await, Ok(Ok(_)));
         let state = self.lock();

@@ -46,6 +46,8 @@ pub(super) struct State {
     pub dialer: Option<Arc<dyn ServiceDialer>>,
     /// Reason why the last change is not applied yet.
     pub problem: Option<String>,
+    /// Reason why the kernel has not taken the last rules.
+    pub rules_problem: Option<String>,
     /// Reason why plain networks do not reach other nodes.
     pub plain_problem: Option<String>,
     /// Containers without a DNS server, and the reasons.

@@ -141,6 +141,8 @@ async fn synchronize(router: &Arc<Router>) -> Result<()> {
         // A net shim may serve DNS to containers that exited while no daemon ran.
         let has_names = state.local.is_used() || kernel.shim.has_resolvers();
         if !has_rules && !has_names && !state.wants_bypass {
+            state.rules_problem = None;
+            router.named.send_replace(state.version);
             router.applied.send_replace(state.version);
             return Ok(());
         }
@@ -159,15 +161,25 @@ async fn synchronize(router: &Arc<Router>) -> Result<()> {
         };
         (state.version, changes, update, retired)
     };
-    let done = async {
-        kernel.write(router, update, retired).await?;
+    let written = kernel.write(router, update, retired).await;
+    router.lock().rules_problem = written.as_ref().err().map(ToString::to_string);
+
+    // Networks of this node get their names also while the rules of the others are refused.
+    let is_needed = written.is_ok() || router.lock().local.is_used();
+    let sent = if is_needed {
         kernel.shim.send(router, &changes).await
+    } else {
+        Ok(())
     };
-    if let Err(error) = done.await {
-        let mut state = router.lock();
-        state.changes.containers.extend(&changes.containers);
+    if is_needed && sent.is_ok() {
+        router.named.send_replace(version);
+    } else {
+        router.lock().changes.containers.extend(&changes.containers);
+    }
+
+    if let Err(error) = written.and(sent) {
         // The next pass makes sure that the device exists.
-        state.nodes.has_device = false;
+        router.lock().nodes.has_device = false;
         return Err(error);
     }
     router.lock().problem = None;

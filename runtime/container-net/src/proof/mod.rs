@@ -106,7 +106,7 @@ impl Proof {
 
     /// Blocking.
     fn find_lacks(&self) -> Vec<Lack> {
-        let mut results = vec![(Ability::Overlay, overlay::prove())];
+        let mut results = vec![prove_overlay()];
         match Scene::build() {
             Ok(scene) => {
                 results.push((Ability::Firewall, scene.prove_firewall(&self.firewall)));
@@ -129,6 +129,17 @@ impl Proof {
         let failed = failed.filter_map(|(ability, result)| Some(ability.lacking(result.err()?)));
         let ipv6 = (!has_ipv6()).then(|| Ability::Ipv6.lacking("the kernel has it disabled"));
         failed.chain(ipv6).collect()
+    }
+}
+
+/// Rules for IPv6 that fail rule out only the networks that have them.
+fn prove_overlay() -> (Ability, io::Result<()>) {
+    match overlay::prove(has_ipv6()) {
+        Err(error) if has_ipv6() => match overlay::prove(false) {
+            Ok(()) => (Ability::Ipv6, Err(error)),
+            failed => (Ability::Overlay, failed),
+        },
+        result => (Ability::Overlay, result),
     }
 }
 
@@ -158,7 +169,12 @@ mod tests {
 
         let mut lacks = Proof::new(&network, true).find_lacks();
         // Not every kernel is built with these.
-        let optional = [Ability::Macvlan, Ability::PlainOverlay, Ability::Ipv6];
+        let optional = [
+            Ability::Macvlan,
+            Ability::PlainOverlay,
+            Ability::Ipv6,
+            Ability::MetadataBlock,
+        ];
         lacks.retain(|lack| !optional.contains(&lack.ability));
         assert_eq!(lacks, []);
     }
