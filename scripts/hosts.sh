@@ -38,8 +38,8 @@ END
   # Some containers ignore SIGTERM, and a shutdown would wait 90 seconds for them.
   mkdir -p "$system/etc/systemd/system.conf.d"
   printf '[Manager]\nDefaultTimeoutStopSec=20s\nDefaultTimeoutStartSec=10min\n' >"$system/etc/systemd/system.conf.d/test.conf"
-  chroot "$system" systemctl -q enable test
-  chroot "$system" systemctl -q mask getty.target serial-getty@ttyS0 timers.target docker-registry systemd-firstboot
+  systemctl --root "$system" -q enable test
+  systemctl --root "$system" -q mask getty.target serial-getty@ttyS0 timers.target docker-registry systemd-firstboot
 }
 
 # Turns a host's directory into a machine, and prints the console of some boots. qemu exits at each reboot.
