@@ -319,7 +319,7 @@ impl Host for BuildHost {
             names: image.names.clone(),
         };
         let digest = images.assemble(new).await.map_err(failed)?;
-        let marked = images.mark_built(&digest, &image.names).await;
+        let marked = images.mark_built(&digest, &image.names, image.stack).await;
         marked.map_err(failed)?;
         for name in &image.names {
             self.send_event(Action::Tag, &digest, Some(name));

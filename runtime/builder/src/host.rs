@@ -126,6 +126,8 @@ pub struct FinishedImage {
     pub config: Value,
     pub layers: Vec<Layer>,
     pub names: Vec<String>,
+    /// The stack whose user has built it.
+    pub stack: Option<String>,
 }
 
 /// File of a URL.

@@ -8,12 +8,13 @@
 //! |---|---|---|
 //! | service, network, secret, config | the stack's label, which no update changes | `users`, `needs`, `store/restricted.rs` |
 //! | task, log, event, route | those of its service, by its id | the same, `hosts`, and `dockerapi`'s guard |
+//! | access log of a host | the grant for the whole host, which includes the earlier lines | `hosts` |
 //! | release, source | the stack that it is stored under | `users` |
 //! | store, volume, its old copies and its standby | the table of owners | `names`, `users`, `store/restricted.rs` |
 //! | a volume's backups, standby, failover and moves | the same: only its owner's labels count | [`borrowed`], [`steers`] |
 //! | snapshots of a deleted volume | its owner, its remains, or else the repository | `names`, `dockerapi`'s `ownership` |
 //! | name of an image | the table of owners, or its remains | [`image_rules`] |
-//! | the image behind a tag, digest or ID | how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
+//! | the image behind a tag, digest or ID | who built it, how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
 //! | cache of builds | the stack and its generation | [`build_rules`] |
 
 use super::asks::Asks;

@@ -42,6 +42,9 @@ struct Record {
     /// Set where the other fields do not tell it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     provenance: Option<Provenance>,
+    /// Stacks whose users have built it here.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    builders: BTreeSet<String>,
 }
 
 impl Record {
@@ -135,6 +138,7 @@ impl Index {
             blobs,
             origin: None,
             provenance: None,
+            builders: BTreeSet::new(),
         };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {
@@ -146,6 +150,7 @@ impl Index {
             record.blobs.extend(known.blobs.iter().cloned());
             record.origin.clone_from(&known.origin);
             record.provenance = known.provenance;
+            record.builders.clone_from(&known.builders);
         }
         names
             .iter()

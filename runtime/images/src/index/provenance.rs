@@ -18,6 +18,16 @@ impl Index {
         }
     }
 
+    pub(crate) fn is_built_by(&self, digest: &str, stack: &str) -> bool {
+        (self.images.get(digest)).is_some_and(|record| record.builders.contains(stack))
+    }
+
+    pub(crate) fn add_builder(&mut self, digest: &str, stack: String) {
+        if let Some(record) = self.record_mut(digest) {
+            record.builders.insert(stack);
+        }
+    }
+
     pub(crate) fn set_provenance(&mut self, digest: &str, provenance: Provenance) {
         if let Some(record) = self.record_mut(digest) {
             record.provenance = Some(provenance);

@@ -2,12 +2,13 @@
 //!
 //! Nodes share their images, and find them by a digest alone. So having an image proves nothing, and neither does
 //! knowing its name or digest.
-//! Invariant: a stack gets an image only if a node has it in that very repository and the rules accept how it came
-//! there, or if its registry shows it to the stack's own login now.
+//! Invariant: a stack gets an image only if it has built it, if a node has it in that very repository and the rules
+//! accept how it came there, or if its registry shows it to the stack's own login now.
 
 use super::Images;
 use std::time::Duration;
 use wsw_api::access::{self, Grant, ImageRules, Name, Provenance};
+use wsw_api::image::Image;
 use wsw_api::reference::{Reference, is_digest};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::{Class, Error, Result};
@@ -30,8 +31,22 @@ impl Images {
         }
     }
 
-    /// Records that an image was built with these names. A build without steps may give one that was there.
-    pub async fn mark_built(&self, digest: &str, names: &[String]) -> Result<()> {
+    /// Records that an image was built with these names, for a stack or by an administrator.
+    pub async fn mark_built(
+        &self,
+        digest: &str,
+        names: &[String],
+        stack: Option<String>,
+    ) -> Result<()> {
+        if let Some(stack) = stack.filter(|it| !self.snapshot().is_built_by(digest, it)) {
+            let digest = digest.to_owned();
+            let added = self.keep(move |index| {
+                index.add_builder(&digest, stack);
+                Ok(())
+            });
+            added.await?;
+        }
+        // A build without steps may give an image that was loaded before.
         let repositories = Vec::from_iter(names.iter().map(|it| Name::of_image(it)));
         let is_new = |tag: &String| repositories.contains(&Name::of_image(tag));
         let is_loaded = self.snapshot().provenance(digest) == Provenance::Loaded;
@@ -59,6 +74,12 @@ impl Images {
         login: impl Future<Output = Option<RegistryAuth>>,
     ) -> Result<()> {
         let stack = &rules.stack;
+        // One build is the context of another by its ID, and a later build takes the tag of an earlier one.
+        let is_exact = is_digest(reference) || reference.contains('@');
+        let is_own = |image: Image| self.snapshot().is_built_by(&image.digest, stack);
+        if is_exact && self.of_task(reference).is_ok_and(is_own) {
+            return Ok(());
+        }
         if is_digest(reference) {
             return self.check_id(reference, rules);
         }

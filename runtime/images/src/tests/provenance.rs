@@ -31,7 +31,16 @@ async fn an_image_that_came_with_a_login_needs_its_registry_or_a_share() {
         assert!(!is_usable(&store, &reference, &own).await, "{reference}");
         assert!(is_usable(&store, &reference, &app).await, "{reference}");
     }
-    assert!(!is_usable(&store, &format!("{own}@{id}"), &own).await);
+    let disguised = format!("{own}@{id}");
+    assert!(!is_usable(&store, &disguised, &own).await);
+
+    for (stack, is_own) in [("blog", false), ("shop", true)] {
+        let built = store.images.mark_built(&id, &[], Some(stack.into()));
+        built.await.unwrap();
+        for reference in [&id, &disguised] {
+            assert_eq!(is_usable(&store, reference, &own).await, is_own, "{stack}");
+        }
+    }
 }
 
 #[tokio::test]
