@@ -204,11 +204,12 @@ impl<'a> Member<'a> {
 
         for (protocol, name) in balancers {
             let label = format!("{TRAEFIK}{protocol}.services.{name}.loadbalancer.server.port");
-            if !all.contains_key(&label) {
-                let missing = || self.refused(&format!("the label {label} is missing"));
-                let port = self.only_port().ok_or_else(missing)?;
-                all.insert(label, port);
+            if all.contains_key(&label) {
+                continue;
             }
+            let missing = || self.refused(&format!("the label {label} is missing"));
+            let port = self.only_port().ok_or_else(missing)?;
+            all.insert(label, port);
         }
         Ok(all)
     }
