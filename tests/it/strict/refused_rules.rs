@@ -62,12 +62,12 @@ fn a_refused_rule_stops_only_what_needs_it() {
         let page = net.hosts[1].get((net.hosts[0].v4, port).into(), "/cgi-bin/client");
         page.map(|page| page.body.contains(&net.hosts[1].v4.to_string()))
     };
+    let wait_seen = |port| {
+        let is_seen = || seen(port) == Ok(true);
+        until_value("the client's address", is_seen, |is_seen| *is_seen);
+    };
     for port in [8001, 8003] {
-        until_value(
-            "the client's address",
-            || seen(port),
-            |seen| *seen == Ok(true),
-        );
+        wait_seen(port);
     }
     assert!(!until("the listener", || seen(8002)));
     assert!(
@@ -79,7 +79,7 @@ fn a_refused_rule_stops_only_what_needs_it() {
     std::fs::remove_file(refused).unwrap();
     node.line("doctor");
     node.wait_running("db", 1);
-    until_value("the last rule", || seen(8002), |seen| *seen == Ok(true));
+    wait_seen(8002);
 }
 
 #[test]

@@ -51,6 +51,6 @@ pub(super) fn of_container(call: &Call, task: &mut TaskSpec) -> Result<()> {
     for container in containers.iter().filter_map(|it| it.standalone.as_ref()) {
         known.add_task(&container.settings.spec);
     }
-    known.add_log(call.backend.local().defaults.log.options.clone());
+    known.add_log(call.backend.local().defaults.log.options);
     known.restore(task)
 }

@@ -102,6 +102,7 @@ mod tests {
             }],
             servers: Vec::new(),
             own: Default::default(),
+            options: Default::default(),
         };
         let heading = "  sl  local_address rem_address   st tx_queue rx_queue\n";
         let listening = heading.to_owned() + &line("[::]:80", LISTENING);

@@ -151,12 +151,13 @@ fn has_common(lacks: &[Lack]) -> bool {
 mod tests {
     use super::*;
     use wsw_api::network::NetworkDefaults;
-    use wsw_test_support::prerequisites::Prerequisite::{Path, Program, Root};
+    use wsw_test_support::prerequisites::Prerequisite::{Feature, Program, Root};
     use wsw_test_support::require;
 
     #[test]
     fn this_machine_carries_the_packets() {
-        require!(Root, Program("nft"), Path("/dev/net/tun"));
+        let tun = Feature("tun", std::path::Path::new("/dev/net/tun").exists());
+        require!(Root, Program("nft"), tun);
         let directory = tempfile::tempdir().unwrap();
         let network = Network::open(
             directory.path(),
