@@ -75,8 +75,10 @@ pub fn label_service(call: &Call, spec: &mut ServiceSpec) -> Result<(), ApiError
 /// state's records: of an earlier version, or from after the backup that the swarm was restored from.
 async fn has_snapshots(call: &Call, whole: &Store, stack: &str, name: &Name) -> bool {
     let is_heir = (whole.remains().get(name)).is_some_and(|it| it.heir.as_deref() == Some(stack));
+    // A pattern stands for the volumes of slots, of which the first one tells.
+    let volume = name.name.replace('*', "1");
     let listed = async {
-        let repository = backups::repository(whole, &name.name, None, None).ok()?;
+        let repository = backups::repository(whole, &volume, None, None).ok()?;
         let secret = backups::secret(whole, &repository).ok()?.clone();
         let node = resolve::node(whole, &*call.backend, "self").ok()?.id;
         let listing = call.backend.volume_snapshots(node, repository.url, secret);
@@ -85,10 +87,7 @@ async fn has_snapshots(call: &Call, whole: &Store, stack: &str, name: &Name) -> 
             .ok()?
             .ok()
     };
-    name.kind == Kind::Volume
-        && !name.is_pattern()
-        && !is_heir
-        && listed.await.is_some_and(|all| !all.is_empty())
+    name.kind == Kind::Volume && !is_heir && listed.await.is_some_and(|all| !all.is_empty())
 }
 
 /// Returns those of the names that no node has a volume by, and the swarm's repository no snapshots.

@@ -23,6 +23,7 @@ mod keyvalue;
 mod managers;
 mod networks;
 mod objects;
+mod owners;
 mod releases;
 mod scale;
 mod stored;
@@ -104,6 +105,7 @@ pub fn all() -> Vec<Form> {
         .chain(delivery::all())
         .chain(front_door::all())
         .chain(suspensions::all())
+        .chain(owners::all())
         .collect()
 }
 

@@ -1,0 +1,43 @@
+//! What remains of names, and the grant for metadata, of the thirteenth feature level.
+
+use super::stored::store;
+use super::{Form, How, form};
+use std::sync::Arc;
+use wsw_api::Time;
+use wsw_api::access::{Grant, Kind, Name, Provenance, Remains};
+use wsw_api::entry::Change;
+use wsw_api::join::BlobAnswer;
+use wsw_planner::Encoding;
+use wsw_planner::store::Snapshot;
+
+pub fn all() -> Vec<Form> {
+    let left = |heir: Option<&str>| Remains {
+        heir: heir.map(Into::into),
+        index: 7,
+    };
+    let snapshot = Snapshot {
+        remains: vec![
+            (Name::new(Kind::Volume, "ledger"), left(None)),
+            (Name::new(Kind::Image, "shop-web"), left(Some("shop"))),
+        ],
+        ..store().to_snapshot()
+    };
+    let grants = Change::SetGrants("shop".into(), Some(Arc::new([Grant::Metadata].into())));
+    let provenances = [
+        Provenance::Loaded,
+        Provenance::Public,
+        Provenance::Swarm,
+        Provenance::Private,
+    ];
+    let answers = provenances.map(|provenance| BlobAnswer::Named {
+        digest: "sha256:00".into(),
+        tagged_at: Time(7),
+        provenance: Some(provenance),
+    });
+    let stored = || How::Stored(Encoding::Numbered);
+    vec![
+        form(stored(), "snapshot.remains", &snapshot),
+        form(stored(), "changes.metadata", &grants),
+        form(How::Named, "blob.provenance", &answers.to_vec()),
+    ]
+}
