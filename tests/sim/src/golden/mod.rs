@@ -13,6 +13,7 @@ mod access;
 mod alerts;
 mod change_names;
 mod containers;
+mod credentials;
 mod delivery;
 mod fifth_level;
 mod files;
@@ -105,6 +106,7 @@ pub fn all() -> Vec<Form> {
         .chain(delivery::all())
         .chain(front_door::all())
         .chain(suspensions::all())
+        .chain(credentials::all())
         .chain(owners::all())
         .collect()
 }
