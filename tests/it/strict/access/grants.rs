@@ -98,6 +98,10 @@ fn each_way_needs_its_grant(kind: Kind) {
     let ana = team.user("ana --role deploy --stack shop");
     let mut wrong = Vec::new();
     for (flags, grant) in WAYS {
+        // No grant lets a container have this label.
+        if matches!(kind, Kind::Container) && flags.contains("allow-outbound") {
+            continue;
+        }
         let line = team.create("shop_web", flags);
         // Grants bind administrators, too.
         for run in [ana.wsw(&line), team.line(&line)] {
