@@ -37,7 +37,7 @@ fn mounts(node: &Node) -> usize {
 }
 
 #[test]
-fn containers_run_without_the_limits_of_missing_controllers() {
+fn only_standalone_containers_run_without_the_limits_of_missing_controllers() {
     // `oci_limits` has the case for cgroup v2.
     let is_version_1 = std::path::Path::new("/sys/fs/cgroup/memory").is_dir();
     require!(Root, Prerequisite::Feature("cgroup1", is_version_1));
@@ -74,6 +74,10 @@ fn containers_run_without_the_limits_of_missing_controllers() {
     let limits = "--limit-memory 64m --limit-cpu 0.5 --limit-pids 9 --network host";
     node.line(&format!("service create -d --name web {limits} {INFINITE}"))
         .ok();
+    let why = || node.line("service why web").ok();
+    until_value("the reason", why, |why| why.contains("lacks memory limits"));
+    let lifted = "--limit-memory 0 --limit-cpu 0 --limit-pids 0";
+    node.line(&format!("service update -d {lifted} web")).ok();
     node.wait_running("web", 1);
     // The memory of a guest is limited without a cgroup.
     node.line(&format!(

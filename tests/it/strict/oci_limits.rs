@@ -295,10 +295,12 @@ fn missing_controllers_are_reported() {
     assert!(!shown.contains(", cgroup"), "{shown}");
     assert_eq!(node.json("/info")["PidsLimit"], false);
     node.line_with(
-        "service create --name box",
+        "service create -d --name box",
         &[&LIMITS[..], &["eon01/infinite"]],
     )
     .ok();
+    let why = || node.line("service why box").ok();
+    until_value("the reason", why, |why| why.contains("lacks memory limits"));
     node.line(&format!(
         "service create --name ticks {}",
         guest("tick").display()
