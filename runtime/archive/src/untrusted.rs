@@ -12,7 +12,7 @@
 //! | a volume's files, subpaths, `docker cp` | tasks, users | `Root` |
 //! | image layers | anybody | the digests of blob and content, then `Root` and `Child` |
 //! | build contexts, results and exports of builds | users, build steps | `Root` |
-//! | checkouts of sources | whoever can push | a confined process; `Root` for builds |
+//! | checkouts of sources | whoever can push | git's own checks write them, as the daemon's user; a confined process reads them, and `Root` for builds |
 //! | logs, exit reports, compiled code, `/etc/hostname` | shims, the compiler, tasks | no link, no pipe, a limit, as in [`read_bounded`](crate::files::read_bounded) |
 //! | names of images, digests of compiled code | other nodes | managers only |
 //! | statuses, reports about volumes | workers | only for that worker's tasks and claims (`planner`) |

@@ -168,6 +168,31 @@ fn push_to_gitea_becomes_a_release(kind: Kind) {
     assert!(other.failed().contains("the server's key is not the one"));
 }
 
+#[test]
+fn a_submodule_that_is_also_a_link_is_refused() {
+    require!(Program("git"));
+    let (node, repository) = (Node::swarm(), Repository::new());
+    let server = GitServer::start(repository.directory());
+    let first = repository.commit(&[("target", ".git")]);
+    let link = repository.git("rev-parse HEAD:target");
+    let entry = |mode: &str, id: &str| {
+        let byte = |digits| u8::from_str_radix(str::from_utf8(digits).unwrap(), 16).unwrap();
+        let mut bytes = format!("{mode} lib\0").into_bytes();
+        bytes.extend(id.as_bytes().chunks(2).map(byte));
+        bytes
+    };
+    repository.write(
+        "tree",
+        [entry("120000", &link), entry("160000", &first)].concat(),
+    );
+    let tree = repository.git("hash-object -w -t tree --literally tree");
+    let commit = repository.git(&format!("commit-tree -m twice {tree}"));
+    repository.git(&format!("update-ref refs/heads/main {commit}"));
+    let refused = node.line(&format!("source add app {}", server.url("#main")));
+    let refused = refused.failed();
+    assert!(refused.contains("duplicateEntries"), "{refused}");
+}
+
 /// Calls the webhook, and returns the time of the call.
 pub fn hint(node: &Node) -> Instant {
     let path = node.source()["Webhook"].as_str().unwrap().to_owned();

@@ -7,7 +7,7 @@
 //! Never: parses an address (`wsw_builder::git` does).
 
 use super::ssh::{self, Ssh};
-use super::submodules::{self, Submodule};
+use super::submodules;
 use base64::Engine;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::collections::BTreeMap;
@@ -34,8 +34,6 @@ const MAX_REPOSITORY: u64 = 64 << 30;
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// Part of git's output that is read. A server may send any number of messages.
 pub(super) const MAX_OUTPUT: u64 = 1 << 20;
-/// Submodules of one checkout, with those of each other.
-const MAX_SUBMODULES: usize = 1_000;
 /// Length of a reason in an error text.
 const MAX_REASON: usize = 500;
 
@@ -62,7 +60,7 @@ const VARIABLES: [(&str, &str); 6] = [
     ("LC_ALL", "C"),
 ];
 /// Settings of every call.
-const SETTINGS: [&str; 8] = [
+const SETTINGS: [&str; 10] = [
     "core.hooksPath=/dev/null",
     "core.fsmonitor=false",
     "credential.helper=",
@@ -72,6 +70,26 @@ const SETTINGS: [&str; 8] = [
     "http.lowSpeedLimit=100",
     "http.lowSpeedTime=60",
     "advice.detachedHead=false",
+    // Refuses trees with a name twice or with `.git`, which attacks on a checkout are made of.
+    "fetch.fsckObjects=true",
+    "fetch.recurseSubmodules=false",
+];
+/// Faults of objects that old tools have left in real repositories, and that no checkout depends on.
+const HARMLESS_FAULTS: [&str; 14] = [
+    "badDate",
+    "badDateOverflow",
+    "badEmail",
+    "badFilemode",
+    "badName",
+    "badTimezone",
+    "missingEmail",
+    "missingNameBeforeEmail",
+    "missingSpaceBeforeDate",
+    "missingSpaceBeforeEmail",
+    "multipleAuthors",
+    "nulInCommit",
+    "zeroPaddedDate",
+    "zeroPaddedFilemode",
 ];
 
 /// A repository, with the deploy key of one that is reached by SSH.
@@ -151,6 +169,9 @@ pub(super) async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Resul
     for setting in SETTINGS {
         command.args(["-c", setting]);
     }
+    for fault in HARMLESS_FAULTS {
+        command.args(["-c", &format!("fetch.fsck.{fault}=ignore")]);
+    }
     command.args(words).current_dir(directory).env_clear();
     for name in KEPT_VARIABLES {
         if let Some(value) = std::env::var_os(name) {
@@ -207,6 +228,8 @@ async fn begin_of(stream: Option<impl AsyncRead + Unpin>) -> String {
 fn reason(errors: &str) -> Option<String> {
     let of_kind = |kind: &str| errors.lines().find_map(|line| line.strip_prefix(kind));
     let found = ssh::reason(errors)
+        // For an object that git refuses, the last line says only that there is one.
+        .or_else(|| of_kind("error: ").filter(|it| it.starts_with("object ")))
         .or_else(|| of_kind("fatal: "))
         .or_else(|| of_kind("error: "))?;
     // Servers hide private repositories by asking for a login.
@@ -282,7 +305,7 @@ pub(crate) async fn check_out(
     let failed = |error: std::io::Error| Error::Failed(format!("{repository}: {error}"));
     tokio::fs::create_dir(directory).await.map_err(failed)?;
     tokio::select! {
-        loaded = tokio::time::timeout(LOAD_TIMEOUT, load_all(git, commit, directory)) => {
+        loaded = tokio::time::timeout(LOAD_TIMEOUT, load(git, commit, directory)) => {
             loaded.map_err(|_| {
                 let seconds = LOAD_TIMEOUT.as_secs();
                 Error::Failed(format!("{repository}: not loaded within {seconds} s"))
@@ -303,37 +326,6 @@ pub(crate) async fn check_out(
         .map_err(failed)
 }
 
-async fn load_all(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
-    load(git, commit, directory).await?;
-    let mut waiting = submodules::list(git, directory).await?;
-    let mut loaded = 0;
-    while let Some(Submodule {
-        repository,
-        commit,
-        directory,
-    }) = waiting.pop()
-    {
-        loaded += 1;
-        if loaded + waiting.len() > MAX_SUBMODULES {
-            let top = git.repository;
-            return Err(Error::Failed(format!(
-                "{top}: it has more than {MAX_SUBMODULES} submodules"
-            )));
-        }
-        let own = Git {
-            repository: &repository,
-            ..git
-        };
-        let is_anonymous = own.key().is_none() && repository.own_login().is_none();
-        let advice = if is_anonymous { git.advice } else { "" };
-        let failed = |error| Error::Failed(format!("submodule {error}{advice}"));
-        load(own, &commit, &directory).await.map_err(failed)?;
-        waiting.extend(submodules::list(own, &directory).await?);
-    }
-    Ok(())
-}
-
-/// Checks out one repository, without its submodules.
 async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
     let url = git.repository.url.as_str();
     run(git, directory, &["init", "--quiet", "--template="]).await?;
@@ -359,7 +351,8 @@ async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error>
         run(git, directory, &all).await?;
     }
     let words = ["checkout", "--quiet", "--force", "--detach", commit];
-    run(git, directory, &words).await.map(drop)
+    run(git, directory, &words).await?;
+    submodules::load(git, directory).await
 }
 
 /// Completes when the directory is larger than the limit.
@@ -441,6 +434,13 @@ mod tests {
         assert!(variables.contains(&("GIT_CONFIG_KEY_0", name)));
         let value = "Authorization: Basic bWU6cGFzcw==".to_owned();
         assert!(variables.contains(&("GIT_CONFIG_VALUE_0", value)));
+    }
+
+    #[test]
+    fn submodules_have_no_fragment_that_could_hide_a_path() {
+        let top = Repository::of_source("git@h:a/shop").unwrap();
+        assert!(top.submodule("git@h:a/lib").is_ok());
+        assert!(top.submodule("git@h:a/shop#/x").is_err());
     }
 
     #[test]

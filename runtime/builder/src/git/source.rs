@@ -75,6 +75,10 @@ impl Repository {
 
     /// Parses the address of a submodule. It has this repository's limits, and its login if that is for it.
     pub fn submodule(&self, url: &str) -> Result<Self, Error> {
+        // Git would read the rest as a part of the path.
+        if url.contains('#') {
+            return Err(Error::Failed("its address contains #".into()));
+        }
         let named = match is_ssh(url) {
             true => Self::of_source(url)?,
             false => Self::parse(url)?,
