@@ -5,7 +5,7 @@
 //!
 //! | credential | bound to | read in |
 //! |---|---|---|
-//! | a registry's login, for every pull, push, lookup, build and plugin | the registry ([`crate::registry`]); it chooses its token server, and a mirror gets none | `images`: `Session::at` |
+//! | a registry's login, for every pull, push, lookup, build and plugin | the registry ([`crate::registry`]), and in a stack with grants the repositories of its spec; the registry chooses its token server, and a mirror gets none | `images`: `Session::at` |
 //! | a source's token or deploy key | its repository, and those of `--login-for` | `node`: `build/git` |
 //! | a build's git login | the repository's server, as in BuildKit | the same |
 //! | a backup's secret that the request does not name | the server of the repository that it came with | `planner`: `backups::repository` |
@@ -51,9 +51,19 @@ impl Destination {
         }
     }
 
-    /// The registry of an image.
+    /// One repository of a registry. Those with longer names are not below it.
+    pub fn in_registry(registry: &str, repository: &str) -> Self {
+        Self {
+            path: vec![repository.to_owned()],
+            ..Self::registry(registry)
+        }
+    }
+
+    /// The repository of an image.
     pub fn of_image(reference: &str) -> Self {
-        Self::registry(Parts::split(reference).domain_and_path().0)
+        let name = Parts::split(reference).full_name();
+        let (registry, repository) = name.split_once('/').unwrap_or_default();
+        Self::in_registry(registry, repository)
     }
 
     /// A git repository or a group of them: `SCHEME://HOST/PATH` or `USER@HOST:PATH`.

@@ -11,6 +11,7 @@ use crate::reference::Parts;
 use base64::Engine;
 use base64::engine::general_purpose::{URL_SAFE, URL_SAFE_NO_PAD};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -18,6 +19,8 @@ use std::fmt;
 use std::sync::Arc;
 
 const SERVER: &str = "serveraddress";
+/// Member of wsw's own, with the only repositories that a stored login is for.
+const REPOSITORIES: &str = "wsw-repositories";
 
 /// Size limit: tokens of a few KiB are common, more is a mistake.
 pub const MAX_REGISTRY_AUTH: usize = 64 * 1024;
@@ -25,6 +28,23 @@ pub const MAX_REGISTRY_AUTH: usize = 64 * 1024;
 /// `X-Registry-Auth` as a client sent it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegistryAuth(Arc<str>);
+
+/// The JSON of a login, and the members that bind it.
+struct Decoded {
+    json: String,
+    server: Option<String>,
+    repositories: Option<Vec<String>>,
+}
+
+impl Decoded {
+    /// Appends a member, and leaves the others as the client has written them. None for `null`.
+    fn with(&self, name: &str, value: &Value) -> Option<RegistryAuth> {
+        let members = self.json.trim_end().strip_suffix('}')?.trim_end();
+        let comma = if members.ends_with('{') { "" } else { "," };
+        let json = format!("{members}{comma}\"{name}\":{value}}}");
+        Some(RegistryAuth::new(&URL_SAFE.encode(json)))
+    }
+}
 
 impl RegistryAuth {
     /// Wraps the header's text unchanged.
@@ -44,21 +64,15 @@ impl RegistryAuth {
 
     /// The address of the registry that it names.
     pub fn server(&self) -> Option<String> {
-        self.decode().ok()?.1
+        self.decode().ok()?.server
     }
 
     /// Binds a login that names no server to this registry, as dockerd does. Others stay as they are.
     #[must_use]
     pub fn or_for_registry(self, registry: &str) -> Self {
-        let Ok((json, None)) = self.decode() else {
-            return self;
-        };
-        let Some(members) = json.trim_end().strip_suffix('}').map(str::trim_end) else {
-            return self;
-        };
-        let comma = if members.ends_with('{') { "" } else { "," };
-        let registry = serde_json::Value::from(registry);
-        Self::new(&URL_SAFE.encode(format!("{members}{comma}\"{SERVER}\":{registry}}}")))
+        let unbound = self.decode().ok().filter(|it| it.server.is_none());
+        let bound = unbound.and_then(|it| it.with(SERVER, &registry.into()));
+        bound.unwrap_or(self)
     }
 
     /// The same for the registry of an image.
@@ -67,27 +81,47 @@ impl RegistryAuth {
         self.or_for_registry(Parts::split(reference).domain_and_path().0)
     }
 
-    /// Returns its JSON, bound to the registry that it names. No error quotes it.
-    pub fn login(&self) -> Result<Bound<String>, &'static str> {
-        let (json, server) = self.decode()?;
-        Ok(Bound::new(
-            json,
-            server.as_deref().map(Destination::registry),
-        ))
+    /// Limits a login for a whole registry to the repositories of these images. Others stay as they are.
+    #[must_use]
+    pub fn or_for_repositories(self, images: &[String]) -> Self {
+        let names = Value::from_iter(images.iter().map(|it| Parts::split(it).repository));
+        let unbound = self.decode().ok().filter(|it| it.repositories.is_none());
+        let bound = unbound.and_then(|it| it.with(REPOSITORIES, &names));
+        bound.unwrap_or(self)
     }
 
-    /// Returns the JSON and its server. Clients use both alphabets of base64, and any case in names.
-    fn decode(&self) -> Result<(String, Option<String>), &'static str> {
+    /// Returns its JSON, bound to the registry or the repositories that it names. No error quotes it.
+    pub fn login(&self) -> Result<Bound<String>, &'static str> {
+        let own = self.decode()?;
+        let registry = own.server.as_deref().map(Destination::registry);
+        let Some(repositories) = own.repositories else {
+            return Ok(Bound::new(own.json, registry));
+        };
+        let places = repositories.iter().map(|it| Destination::of_image(it));
+        let places = places.filter(|it| Some(it.clone().server()) == registry);
+        Ok(Bound::new(own.json, places))
+    }
+
+    /// Clients use both alphabets of base64, and any case in names.
+    fn decode(&self) -> Result<Decoded, &'static str> {
         let text = self.0.trim().trim_end_matches('=');
         let bytes = URL_SAFE_NO_PAD.decode(text.replace('+', "-").replace('/', "_"));
         let json = String::from_utf8_lossy(&bytes.map_err(|_| "it is not base64")?).into_owned();
         let members: Option<BTreeMap<String, &RawValue>> =
             serde_json::from_str(&json).map_err(|_| "it does not hold JSON of credentials")?;
-        let server = (members.into_iter().flatten())
+        let members = members.unwrap_or_default();
+        let repositories = members.get(REPOSITORIES);
+        let repositories =
+            repositories.map(|it| serde_json::from_str(it.get()).unwrap_or_default());
+        let server = (members.iter())
             .filter(|(name, _)| name.eq_ignore_ascii_case(SERVER))
             .filter_map(|(_, value)| serde_json::from_str::<String>(value.get()).ok())
             .find(|server| !server.is_empty());
-        Ok((json, server))
+        Ok(Decoded {
+            json,
+            server,
+            repositories,
+        })
     }
 }
 
@@ -175,6 +209,14 @@ mod tests {
             let bound = given.or_for_image("a.test/app").or_for_image("b.test/app");
             assert!(reaches(&bound, "a.test/other"), "{json}");
             assert!(!reaches(&bound, "b.test/app"), "{json}");
+
+            let images = ["a.test/app:1", "b.test/app"].map(str::to_owned);
+            let narrow = bound.or_for_repositories(&images);
+            let narrow = narrow.or_for_repositories(&["a.test/other".into()]);
+            assert!(reaches(&narrow, "a.test/app:2"), "{json}");
+            for other in ["a.test/other", "a.test/app/x", "b.test/app"] {
+                assert!(!reaches(&narrow, other), "{json} {other}");
+            }
         }
     }
 }

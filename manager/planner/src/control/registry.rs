@@ -7,7 +7,7 @@ use super::{Decision, handle};
 use crate::refusal::invalid;
 use crate::{Mint, Store};
 use std::sync::Arc;
-use wsw_api::control::Write;
+use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::Result;
 use wsw_api::registry::{AuthFrom, MAX_REGISTRY_AUTH, RegistryAuth, ServiceAuth};
@@ -26,9 +26,11 @@ pub(super) fn write_with_auth(
             "X-Registry-Auth: longer than {MAX_REGISTRY_AUTH} bytes"
         )));
     }
-    let (id, spec) = match write {
-        Write::CreateService { spec } => (None, spec),
-        Write::UpdateService { id, spec, .. } => (Some(*id), spec),
+    let (id, spec, rollback) = match write {
+        Write::CreateService { spec } => (None, spec, Rollback::No),
+        Write::UpdateService {
+            id, spec, rollback, ..
+        } => (Some(*id), spec, *rollback),
         _ => return Err(invalid("credentials for a registry belong to a service")),
     };
     let mut decision = handle(view, write, now, mint)?;
@@ -44,9 +46,9 @@ pub(super) fn write_with_auth(
     if from == AuthFrom::Spec && view.service(&service).is_some_and(|it| it.is_staged()) {
         new.previous.clone_from(&old.previous);
     }
-    // The stored row may lack its servers, and would then be read as one for the new image.
-    let has_new_image = (view.service(&service))
-        .is_some_and(|it| it.spec.task.container.image != spec.task.container.image);
+    // The stored row may lack its places, and would then be read as one for the new images.
+    let has_new_image = rollback != Rollback::No
+        || (view.service(&service)).is_some_and(|it| it.spec.task.container != spec.task.container);
     if new != old || (has_new_image && old != ServiceAuth::default()) {
         decision.changes.push(Change::RegistryAuth {
             service,
@@ -59,7 +61,9 @@ pub(super) fn write_with_auth(
 #[cfg(test)]
 mod tests {
     use crate::fixture::{World, spec};
+    use wsw_api::automation::STACK;
     use wsw_api::control::{Rollback, Write};
+    use wsw_api::credential::Destination;
     use wsw_api::registry::{AuthFrom, RegistryAuth, ServiceAuth};
 
     #[test]
@@ -93,6 +97,41 @@ mod tests {
             for login in [row.current, row.previous] {
                 assert_eq!(login.unwrap().server().unwrap(), "a.test");
             }
+        }
+    }
+
+    #[test]
+    fn in_a_stack_with_grants_a_login_stays_with_its_repository() {
+        let with_image = |image: &str| {
+            let mut spec = spec("shop_web", 1);
+            (spec.annotations.labels).insert(STACK.into(), "shop".into());
+            spec.task.container.image = image.into();
+            Box::new(spec)
+        };
+        let mut world = World::latest(1);
+        let (stack, add, remove) = ("shop".into(), Vec::new(), Vec::new());
+        (world.write(Write::ChangeGrants { stack, add, remove })).unwrap();
+        let spec = with_image("a.test/shop:1");
+        let write = Box::new(Write::CreateService { spec });
+        // `{"username":"u"}`
+        let auth = Some(RegistryAuth::new("eyJ1c2VybmFtZSI6InUifQ=="));
+        let from = AuthFrom::Spec;
+        (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
+        let id = world.store.service_by_name("shop_web").unwrap().id;
+        for (image, is_sent) in [("a.test/pay:1", false), ("a.test/shop:2", true)] {
+            let write = Box::new(Write::UpdateService {
+                id,
+                version: world.store.service(&id).unwrap().meta.version,
+                spec: with_image(image),
+                rollback: Rollback::No,
+                is_scaling: false,
+            });
+            let auth = None;
+            (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
+            let stored = world.store.registry_auth(&id).unwrap().current.unwrap();
+            let login = stored.login().unwrap();
+            let found = login.reveal_to(&Destination::of_image(image));
+            assert_eq!(found.is_some(), is_sent, "{image}");
         }
     }
 

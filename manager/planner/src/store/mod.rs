@@ -80,9 +80,9 @@ use wsw_api::offline::Offline;
 use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
 use wsw_api::problem::Subject;
-use wsw_api::registry::ServiceAuth;
+use wsw_api::registry::{RegistryAuth, ServiceAuth};
 use wsw_api::source::Source;
-use wsw_api::spec::Protocol;
+use wsw_api::spec::{ContainerSpec, Protocol};
 use wsw_api::task::Task;
 use wsw_api::time::Time;
 use wsw_api::volume::{StrayCopy, SwarmBackups, VolumeClaim};
@@ -399,16 +399,23 @@ impl Store {
             .map(|row| &row.template)
     }
 
-    /// Credentials that the service's tasks pull with. Those that version 0.4.0 has stored without a server are
-    /// for the registry of their spec, and the next write stores them so.
+    /// Credentials that the service's tasks pull with, bound to their spec; the next write stores them so. One without
+    /// a server is for the registry of the image. In a stack with grants it is only for the spec's repositories,
+    /// because whoever changes the image need not be the one who has given the login.
     pub fn registry_auth(&self, service: &ServiceId) -> Option<ServiceAuth> {
         let (stored, service) = (self.auths.get(service)?, self.service(service)?);
+        let stack = self.guarded(wsw_api::access::stack_of(&service.spec.annotations.labels));
+        let bound = |auth: &Option<RegistryAuth>, container: &ContainerSpec| {
+            let auth = auth.clone()?.or_for_image(&container.image);
+            Some(match stack {
+                Some(_) => auth.or_for_repositories(&wsw_api::host_labels::images(container)),
+                None => auth,
+            })
+        };
         let previous = service.previous_spec.as_ref().unwrap_or(&service.spec);
         Some(ServiceAuth {
-            current: (stored.current.clone())
-                .map(|auth| auth.or_for_image(&service.spec.task.container.image)),
-            previous: (stored.previous.clone())
-                .map(|auth| auth.or_for_image(&previous.task.container.image)),
+            current: bound(&stored.current, &service.spec.task.container),
+            previous: bound(&stored.previous, &previous.task.container),
         })
     }
 

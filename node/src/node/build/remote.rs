@@ -189,7 +189,10 @@ fn registries(build: &Build, platform: &Platform) -> Result<Vec<Destination>, Er
     let platform = wsw_builder::platform::Platform::parse(&format!("{os}/{architecture}"))?;
     let file = Dockerfile::parse(&build.dockerfile)?;
     let images = Plan::new(&file, &build.options, platform)?.images(&build.options);
-    Ok(images.iter().map(|it| Destination::of_image(it)).collect())
+    Ok(images
+        .iter()
+        .map(|it| Destination::of_image(it).server())
+        .collect())
 }
 
 /// Builds on a node of the platform; none if the swarm has none.

@@ -44,8 +44,8 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// Parses the header; empty if it is for another registry. Errors do not contain its text.
-    pub fn read(auth: Option<&RegistryAuth>, registry: &str) -> Result<Self> {
+    /// Parses the header; empty if it is for another place. Errors do not contain its text.
+    pub fn read(auth: Option<&RegistryAuth>, registry: &str, repository: &str) -> Result<Self> {
         let Some(auth) = auth.filter(|auth| auth.size() > 0) else {
             return Ok(Self::default());
         };
@@ -54,10 +54,15 @@ impl Credentials {
             return Err(wrong("it is too long"));
         }
         let login = auth.login().map_err(wrong)?;
-        let Some(json) = login.reveal_to(&Destination::registry(registry)) else {
+        let Some(json) = login.reveal_to(&Destination::in_registry(registry, repository)) else {
             if let Some(server) = auth.server() {
                 let own = wsw_api::credential::registry_name(&server);
-                tracing::info!(registry, own, "a login is not sent to another registry");
+                tracing::info!(
+                    registry,
+                    repository,
+                    own,
+                    "a login for another place is not sent"
+                );
             }
             return Ok(Self::default());
         };
@@ -101,12 +106,15 @@ mod tests {
 
     fn read(json: &str) -> Result<Credentials> {
         let auth = RegistryAuth::new(&STANDARD.encode(json)).or_for_registry("x");
-        Credentials::read(Some(&auth), "x")
+        Credentials::read(Some(&auth), "x", "app")
     }
 
     #[test]
     fn reads_all_forms_of_credentials() {
-        assert!(read("{}").unwrap().is_empty() && Credentials::read(None, "x").unwrap().is_empty());
+        assert!(
+            read("{}").unwrap().is_empty()
+                && Credentials::read(None, "x", "app").unwrap().is_empty()
+        );
         let foreign = read(r#"{"username":"u","serveraddress":"y"}"#);
         assert!(foreign.unwrap().is_empty());
         let both = read(r#"{"username":"u","password":"p?>","serveraddress":"x"}"#).unwrap();
@@ -125,9 +133,13 @@ mod tests {
     #[test]
     fn errors_and_debug_output_hide_credentials() {
         for text in ["***", "c2VjcmV0", "eyJhdXRoIjoic2VjcmV0In0="] {
-            let error = Credentials::read(Some(&RegistryAuth::new(text).or_for_registry("x")), "x")
-                .unwrap_err()
-                .to_string();
+            let error = Credentials::read(
+                Some(&RegistryAuth::new(text).or_for_registry("x")),
+                "x",
+                "app",
+            )
+            .unwrap_err()
+            .to_string();
             assert!(
                 error.contains("X-Registry-Auth")
                     && !error.contains("secret")

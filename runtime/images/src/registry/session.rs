@@ -79,7 +79,7 @@ impl Session {
         rights: Rights,
         auth: Option<&RegistryAuth>,
     ) -> Result<Self, Failure> {
-        let credentials = Credentials::read(auth, registry)?;
+        let credentials = Credentials::read(auth, registry, path)?;
         let host = if registry == DEFAULT_DOMAIN {
             format!("{DOCKER_IO_NODE}.{DEFAULT_DOMAIN}")
         } else {
