@@ -18,7 +18,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 use wsw_api::TaskId;
 use wsw_api::standalone::state::Activity;
-use wsw_api::standalone::{LastRun, Namespace, NetworkMode, Standalone};
+use wsw_api::standalone::{LastRun, Namespace, Standalone};
 use wsw_runtime::{
     AdoptedState, AdoptedTask, Capabilities, ContainerFiles, Controller, Executor, Overlay, Result,
     ServiceDialer, TaskRequest,
@@ -212,12 +212,13 @@ impl Shared {
     }
 }
 
-/// Returns true for a container that uses the network or another namespace of another one.
+/// Returns true for a container that uses the network or another namespace of another one, or has a link
+/// to one.
 fn depends_on_another(record: &Standalone) -> bool {
     let host = &record.settings.host;
     let spaces = [&host.ipc, &host.pid, &host.uts, &host.cgroup];
     let shares = |space: &&Namespace| matches!(space, Namespace::Container(_));
-    matches!(record.settings.network, NetworkMode::Container(_)) || spaces.iter().any(shares)
+    record.settings.names_containers() || spaces.iter().any(shares)
 }
 
 #[async_trait]
