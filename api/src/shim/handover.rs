@@ -11,7 +11,7 @@
 use crate::id::{NodeId, ServiceId, TaskId};
 use crate::spec::Protocol;
 use serde::{Deserialize, Serialize};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// Suffix of the handover socket beside the ttrpc socket.
 pub const HANDOVER_SUFFIX: &str = ".fd";
@@ -82,6 +82,8 @@ pub enum GuestCall {
     KeyValue,
     /// Waits until the standby of the task's SQLite databases has all their commits.
     Replicate,
+    /// Asks the node's resolver for a name outside of the task's networks.
+    Resolve(String),
 }
 
 /// Message of the daemon about requests of guests (MessagePack, named fields). It comes without a
@@ -112,10 +114,14 @@ pub enum GuestResult {
     Replied,
     /// The standby has the commits, or need not have them.
     Replicated,
+    /// Addresses from the node's resolver, at most [`MAX_RESOLVED`]; none if the look-up has failed.
+    Resolved(Vec<IpAddr>),
 }
 
 /// Maximum number of addresses of a name; each takes up to 9 of the [`MAX_HANDOVER`] bytes.
 pub const MAX_ADDRESSES: usize = 32;
+/// The same where they may be IPv6 addresses, which take up to 39 bytes.
+pub const MAX_RESOLVED: usize = 10;
 
 /// Result of a handover.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -143,6 +149,11 @@ mod tests {
             task: TaskId::from_bytes([255; 16]),
             call: GuestCall::Lookup("x".repeat(254)),
         };
+        let resolved = GuestFrame::Answer {
+            seq: u64::MAX,
+            result: GuestResult::Resolved(vec![[255_u8; 16].into(); MAX_RESOLVED]),
+        };
+        assert!(rmp_serde::to_vec_named(&resolved).unwrap().len() <= MAX_HANDOVER);
         let answer = rmp_serde::to_vec_named(&answer).unwrap();
         let request = rmp_serde::to_vec_named(&request).unwrap();
         assert!(answer.len() <= MAX_HANDOVER && request.len() <= MAX_HANDOVER);

@@ -29,7 +29,7 @@ pub use annotations::{
 };
 pub use handover::{
     GuestCall, GuestFrame, GuestRequest, GuestResult, HANDOVER_SUFFIX, Handover, HandoverAnswer,
-    HandoverOutcome, Loan, MAX_ADDRESSES, MAX_HANDOVER,
+    HandoverOutcome, Loan, MAX_ADDRESSES, MAX_HANDOVER, MAX_RESOLVED,
 };
 pub use reports::{CompileReport, Description, ExitReport, Kind};
 pub use sandbox::{Confinement, Network};

@@ -59,6 +59,9 @@ pub(crate) struct Record {
     /// It is in overlay networks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub in_networks: bool,
+    /// It has a list of targets outside of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reaches_out: bool,
     /// Name of its key-value store of the swarm.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub swarm_store: Option<String>,
@@ -246,6 +249,7 @@ mod tests {
             boot: "b".into(),
             volumes: Vec::new(),
             in_networks: false,
+            reaches_out: false,
         }
     }
 

@@ -95,8 +95,16 @@ impl Wasm {
             stores: self.swarm_stores.clone(),
         });
         let volumes = (!record.volumes.is_empty()).then(|| self.volumes.clone());
-        if record.in_networks || store.is_some() || volumes.is_some() {
-            lease.serve_guests(record.task, shim::Storage { store, volumes })
+        let reaches_out = record.reaches_out;
+        if record.in_networks || store.is_some() || volumes.is_some() || reaches_out {
+            lease.serve_guests(
+                record.task,
+                shim::Storage {
+                    store,
+                    volumes,
+                    reaches_out,
+                },
+            )
         } else {
             lease
         }

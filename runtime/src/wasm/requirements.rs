@@ -51,20 +51,20 @@ fn network(request: &TaskRequest, kind: Option<Kind>) -> Network {
     if matches!(kind, Some(Kind::Module)) {
         return Network::None;
     }
-    let reaches_out = request
-        .spec
-        .container
-        .labels
-        .get(labels::ALLOW_OUTBOUND)
-        .is_some_and(|allowed| !allowed.trim().is_empty());
     let mut routed = wsw_api::gateway::ports(&request.service_labels);
     let has_ports = !request.ports.is_empty() || routed.next().is_some();
     let listens = !matches!(kind, Some(Kind::Http)) && has_ports;
-    if reaches_out || listens || !request.networks.is_empty() {
+    if reaches_out(request) || listens || !request.networks.is_empty() {
         Network::Inet
     } else {
         Network::None
     }
+}
+
+/// Returns true for a task with a list of targets outside of its networks.
+pub(super) fn reaches_out(request: &TaskRequest) -> bool {
+    let allowed = request.spec.container.labels.get(labels::ALLOW_OUTBOUND);
+    allowed.is_some_and(|allowed| !allowed.trim().is_empty())
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ assert prctl(22, word(2), struct.pack("HP", len(program), ctypes.addressof(code)
 os.execvp(sys.argv[2], sys.argv[2:])
 "#;
 
-fn without_landlock(error: Errno) -> Setup {
+pub(super) fn without_landlock(error: Errno) -> Setup {
     let error = error.raw_os_error().to_string();
     let prefix = ["python3", "-c", WITHOUT_LANDLOCK, &error];
     Setup {

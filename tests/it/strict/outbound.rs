@@ -1,10 +1,15 @@
 //! Outgoing connections of Wasm tasks over TCP, UDP, HTTP and by name: only those on the task's
 //! list. All servers belong to the test.
 
-use crate::harness::{Cluster, Net, Node, Prerequisite, Root, guest_path, require, until};
+use crate::harness::{
+    Cluster, Net, Node, Prerequisite, Root, Setup, guest_path, require, run, until,
+};
+use crate::strict::no_landlock::without_landlock;
+use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::process::Command;
 
 /// Servers on one address: TCP with a greeting, HTTP with one page, UDP with a response. They run
 /// until the process exits.
@@ -124,6 +129,36 @@ fn own_address() -> Option<IpAddr> {
         .ok()
         .map(|address| address.ip())
         .filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
+}
+
+#[test]
+fn guests_follow_a_hosts_file_that_the_node_has_replaced() {
+    /// Gives the daemon an `/etc` of its own.
+    const OWN_ETC: &str = r#"mount -t tmpfs t /mnt; mkdir /mnt/upper /mnt/work
+        mount -t overlay o -o lowerdir=/etc,upperdir=/mnt/upper,workdir=/mnt/work /etc
+        echo 127.0.0.1 localhost >/etc/new; mv /etc/new /etc/hosts; exec "$@""#;
+    require!(Root, Prerequisite::Program("python3"));
+    let servers = Servers::start([127, 0, 0, 1].into());
+    let attempt = [format!("tcp=late.test:{}", servers.tcp.port())];
+    for mut setup in [Setup::default(), without_landlock(Errno::NOSYS)] {
+        let prefix = ["unshare", "--mount", "sh", "-ec", OWN_ETC, "sh"];
+        setup.prefix = [prefix.map(str::to_owned).to_vec(), setup.prefix].concat();
+        let node = Node::swarm_with(setup);
+
+        // This task keeps the shim that has seen the old file.
+        let (label, guest) = ("wsw.wasm.allow-outbound=late.test", guest_path("tick"));
+        node.line(&format!(
+            "service create -d --name early --container-label {label} {guest}"
+        ))
+        .ok();
+        node.wait_running("early", 1);
+        let replace = "echo 127.0.0.1 localhost late.test >/etc/new; mv /etc/new /etc/hosts";
+        let pid = node.pid().to_string();
+        run(Command::new("nsenter").args(["-m", "-t", &pid, "sh", "-ec", replace])).ok();
+
+        let (answers, log) = reach(&node, "late", Some("late.test,127.0.0.1"), &attempt);
+        assert!(answers[&attempt[0]].contains("greetings"), "{log}");
+    }
 }
 
 #[test]

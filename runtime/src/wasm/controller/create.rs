@@ -136,6 +136,7 @@ impl TaskController {
             boot: wasm.boot.clone(),
             volumes: Vec::new(),
             in_networks: !request.networks.is_empty(),
+            reaches_out: requirements::reaches_out(request),
             swarm_store: stores::of_swarm(request)?,
             health: HttpCheck::of(request)?.map(Box::new),
         };

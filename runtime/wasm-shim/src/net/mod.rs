@@ -56,7 +56,7 @@ use wasmtime_wasi::sockets::SocketAddrUse;
 use wsw_api::{
     id::{ServiceId, TaskId},
     outbound::Outbound,
-    shim::{Listen, Network, Ranges},
+    shim::{GuestCall, GuestResult, Listen, Network, Ranges},
     spec::Protocol,
 };
 
@@ -192,7 +192,6 @@ impl TaskNet {
     /// Asks the daemon to send the task's commits to the standby. False if that is not confirmed yet.
     #[cfg(feature = "databases")]
     pub async fn replicate(&self) -> bool {
-        use wsw_api::shim::{GuestCall, GuestResult};
         let Some(task) = self.task else { return false };
         self.shared
             .daemon
@@ -226,9 +225,27 @@ impl TaskNet {
             return Err(LookupError::Denied);
         }
         let _one = self.lookups.try_acquire().map_err(|_| LookupError::Busy)?;
-        let addresses = self.shared.resolver.resolve(name).await?;
+        let addresses = self
+            .shared
+            .resolver
+            .resolve(name, self.resolve_in_daemon(name))
+            .await?;
         self.names.lock().remember(name, &addresses, Instant::now());
         Ok(addresses)
+    }
+
+    /// Asks the daemon for a name if the shim's own resolver is outdated; none if it is not, or if the
+    /// daemon is away.
+    async fn resolve_in_daemon(&self, name: &str) -> Option<resolver::LookupResult> {
+        let task = self.task.filter(|_| resolver::is_outdated())?;
+        let call = GuestCall::Resolve(name.to_owned());
+        match self.shared.daemon.ask(task, call, None).await? {
+            GuestResult::Resolved(found) if found.is_empty() => Some(Err(LookupError::Failed(
+                format!("the node finds no address for {name}"),
+            ))),
+            GuestResult::Resolved(found) => Some(Ok(found)),
+            _ => None,
+        }
     }
 
     /// Returns true when a guest may send to this address; logs a refusal.

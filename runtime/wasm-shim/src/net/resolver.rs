@@ -1,7 +1,8 @@
 //! Resolves DNS names with the system's resolver, on threads of its own, with limits and a short cache.
 //!
 //! Owns: the number of running look-ups. The system's `getaddrinfo` is used so that `/etc/hosts`,
-//! search domains and changes of `resolv.conf` apply as everywhere else on the node.
+//! search domains and changes of `resolv.conf` apply as everywhere else on the node. Once the node has
+//! replaced one of these files, the sandbox hides the new one, and the daemon is asked instead.
 //! Invariants: a look-up that hangs occupies one of [`MAX_RUNNING`] threads and nothing else. A
 //! guest waits at most [`DNS_TIMEOUT`].
 //! Never: decides whether a name may be looked up.
@@ -10,7 +11,10 @@ use super::LookupError;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
+    fs::File,
+    io::ErrorKind,
     net::{IpAddr, ToSocketAddrs},
+    os::unix::fs::MetadataExt,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -30,7 +34,7 @@ const STACK: usize = 256 << 10;
 /// Bytes of a name (RFC 1035).
 const MAX_NAME: usize = 253;
 
-type LookupResult = Result<Vec<IpAddr>, LookupError>;
+pub(super) type LookupResult = Result<Vec<IpAddr>, LookupError>;
 type Look = dyn Fn(&str) -> std::io::Result<Vec<IpAddr>> + Send + Sync;
 
 /// Resolver of a shim.
@@ -45,6 +49,16 @@ pub struct Resolver {
 pub fn is_name(text: &str) -> bool {
     let plain = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'-' | b'_');
     (1..=MAX_NAME + 1).contains(&text.len()) && text.bytes().all(plain)
+}
+
+/// Returns true if the node has replaced a file of its resolver, as network managers and editors do.
+/// Landlock refuses the new file, and a mount namespace keeps showing the old one.
+pub(super) fn is_outdated() -> bool {
+    let is_replaced = |path: &str| match File::open(path).and_then(|file| file.metadata()) {
+        Ok(status) => status.nlink() == 0,
+        Err(error) => error.kind() == ErrorKind::PermissionDenied,
+    };
+    is_replaced("/etc/resolv.conf") || is_replaced("/etc/hosts")
 }
 
 impl Resolver {
@@ -68,13 +82,24 @@ impl Resolver {
         }
     }
 
-    pub async fn resolve(&self, name: &str) -> LookupResult {
+    /// Resolves a name. `elsewhere` is tried first, and gives none to leave it to this resolver.
+    pub async fn resolve(
+        &self,
+        name: &str,
+        elsewhere: impl Future<Output = Option<LookupResult>>,
+    ) -> LookupResult {
         if let Some((at, found)) = self.cache.lock().get(name)
             && at.elapsed() < CACHE_TTL
         {
             return Ok(found.clone());
         }
-        let found = tokio::time::timeout(DNS_TIMEOUT, self.look_up(name))
+        let look_up = async {
+            match elsewhere.await {
+                Some(found) => found,
+                None => self.look_up(name).await,
+            }
+        };
+        let found = tokio::time::timeout(DNS_TIMEOUT, look_up)
             .await
             .map_err(|_| LookupError::Late)??;
         let mut cache = self.cache.lock();
@@ -117,6 +142,7 @@ impl Resolver {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::future::ready;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     #[test]
@@ -136,7 +162,10 @@ mod tests {
 
     #[tokio::test]
     async fn resolves_localhost_and_caches_results() {
-        let found = Resolver::system().resolve("localhost").await.unwrap();
+        let found = Resolver::system()
+            .resolve("localhost", ready(None))
+            .await
+            .unwrap();
         assert!(
             found.iter().all(IpAddr::is_loopback) && !found.is_empty(),
             "{found:?}"
@@ -149,14 +178,14 @@ mod tests {
         });
         for _ in 0..3 {
             assert_eq!(
-                resolver.resolve("a.example").await.unwrap(),
+                resolver.resolve("a.example", ready(None)).await.unwrap(),
                 [IpAddr::from([192, 0, 2, 1])]
             );
         }
         assert_eq!(look_ups.load(Ordering::SeqCst), 1);
         let broken = Resolver::new(|_| Err(std::io::Error::other("no such name")));
         assert_eq!(
-            broken.resolve("b.example").await,
+            broken.resolve("b.example", ready(None)).await,
             Err(LookupError::Failed("no such name".to_owned()))
         );
     }
@@ -169,7 +198,7 @@ mod tests {
             }
         });
         assert_eq!(
-            resolver.resolve("slow.example").await,
+            resolver.resolve("slow.example", ready(None)).await,
             Err(LookupError::Late)
         );
     }

@@ -1,4 +1,4 @@
-//! Requests of one shim's guests: names and connections in overlay networks, and stores of the swarm.
+//! Requests of one shim's guests: names, connections in overlay networks, and stores of the swarm.
 //!
 //! Owns: the tasks of the shim for which it may ask, and the number of running requests.
 //! Invariants: a request for a task of another shim is refused, whatever the shim claims. The client
@@ -22,11 +22,15 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use wsw_api::TaskId;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::shim::{GuestCall, GuestRequest, GuestResult, HandoverOutcome, MAX_ADDRESSES};
+use wsw_api::shim::{
+    GuestCall, GuestRequest, GuestResult, HandoverOutcome, MAX_ADDRESSES, MAX_RESOLVED,
+};
 use wsw_container_net::ServiceDialer;
 
 /// Maximum number of running requests per shim. Each may hold a connection's descriptor.
 const MAX_REQUESTS: usize = 512;
+/// Look-ups in the node's resolver that run at once for one shim. Each occupies a thread.
+const MAX_LOOKUPS: usize = 4;
 /// Time for a new worker to get the table of networks from a leader.
 const TABLE_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -39,6 +43,8 @@ pub(crate) struct Storage {
     pub store: Option<SwarmStore>,
     /// Set if it has volumes.
     pub volumes: Option<crate::volumes::Volumes>,
+    /// It may connect to names outside of its networks.
+    pub reaches_out: bool,
 }
 
 /// See the module's documentation.
@@ -46,6 +52,7 @@ pub(crate) struct Guests {
     dialer: SharedDialer,
     tasks: Mutex<BTreeMap<TaskId, Storage>>,
     running: Arc<Semaphore>,
+    lookups: Semaphore,
     /// Gone when the shim has closed it.
     channel: Mutex<Weak<Channel>>,
 }
@@ -56,6 +63,7 @@ impl Guests {
             dialer,
             tasks: Mutex::default(),
             running: Arc::new(Semaphore::new(MAX_REQUESTS)),
+            lookups: Semaphore::new(MAX_LOOKUPS),
             channel: Mutex::default(),
         })
     }
@@ -104,10 +112,22 @@ impl Guests {
         connection: Option<OwnedFd>,
     ) -> GuestResult {
         let GuestRequest { task, call, .. } = request;
-        let Some(Storage { store, volumes }) = self.lock().get(&task).cloned() else {
+        let Some(Storage {
+            store,
+            volumes,
+            reaches_out,
+        }) = self.lock().get(&task).cloned()
+        else {
             tracing::warn!(%task, "request for a task of another shim refused");
             return GuestResult::Refused;
         };
+        if let GuestCall::Resolve(name) = &call {
+            return if reaches_out {
+                self.resolve(name).await
+            } else {
+                GuestResult::Refused
+            };
+        }
         if call == GuestCall::Replicate {
             return match volumes {
                 Some(volumes) if volumes.replicate(task).await => GuestResult::Replicated,
@@ -158,6 +178,19 @@ impl Guests {
                 GuestResult::Refused
             }
         }
+    }
+
+    /// Looks a name up for a shim whose sandbox no longer shows the node's settings.
+    async fn resolve(&self, name: &str) -> GuestResult {
+        let Ok(_permit) = self.lookups.acquire().await else {
+            return GuestResult::Refused;
+        };
+        let found = tokio::net::lookup_host((name, 0))
+            .await
+            .into_iter()
+            .flatten();
+        let found = found.map(|address| address.ip().to_canonical());
+        GuestResult::Resolved(found.take(MAX_RESOLVED).collect())
     }
 
     async fn dialer(&self) -> Option<Arc<dyn ServiceDialer>> {

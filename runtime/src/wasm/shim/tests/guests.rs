@@ -91,6 +91,13 @@ async fn guests_reach_only_their_own_tasks_networks() {
         assert_eq!(lookup(1, "db"), GuestResult::Addresses(vec![DB]));
         assert_eq!(lookup(1, "example.com"), GuestResult::Unknown);
         assert_eq!(lookup(2, "db"), GuestResult::Refused, "it has ended");
+        let outside = ask(
+            &channel,
+            task(1),
+            GuestCall::Resolve("localhost".into()),
+            None,
+        );
+        assert_eq!(outside, GuestResult::Refused, "it has no outbound list");
         let connect = |address: Ipv4Addr, port| {
             let target = SocketAddr::from((address, port));
             let (mut near, far) = UnixStream::pair().unwrap();
