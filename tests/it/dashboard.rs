@@ -149,7 +149,9 @@ fn beyond_loopback_the_login_needs_tls() {
             ]);
             curl.args([
                 "-H",
-                &format!("Origin: {origin}"),
+                &format!("Origin: {}://wsw.test", origin.split(':').next().unwrap()),
+                "-H",
+                "Host: wsw.test",
                 &format!("{origin}/login"),
             ]);
             crate::harness::run(&mut curl).out

@@ -8,8 +8,8 @@
 //!
 //! A browser sends its cookies to every port of a host, and lets any page send simple requests. So
 //! each request that is not for a file needs a header of its own, which a page of another origin
-//! cannot set without being allowed to. The name in `Host` has to be an address or `localhost`:
-//! another name could have been pointed at this server by its owner.
+//! cannot set without being allowed to. Without TLS, the name in `Host` has to be an address or
+//! `localhost`: another name could have been pointed at this server by its owner.
 
 use crate::tls;
 use http::{HeaderMap, HeaderValue, StatusCode, header};

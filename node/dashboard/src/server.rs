@@ -107,7 +107,10 @@ async fn requests(stream: impl AsyncRead + AsyncWrite + Unpin, dashboard: Arc<Da
 impl Dashboard {
     async fn answer(&self, request: Request<Incoming>) -> Result<Response<Body>, Failure> {
         let (parts, body) = request.into_parts();
-        check_host(&parts.headers)?;
+        // With TLS, the browser checks the name against the certificate.
+        if self.access.scheme() == "http" {
+            check_host(&parts.headers)?;
+        }
         let path = parts.uri.path();
         if matches!(parts.method, Method::GET | Method::HEAD)
             && let Some(asset) = assets::find(path)

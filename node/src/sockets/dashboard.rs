@@ -94,7 +94,10 @@ fn self_signed(file: &Path, address: SocketAddr) -> Result<TlsAcceptor> {
     let stored = std::fs::read_to_string(file).and_then(|pem| Certificate::read(&pem));
     let certificate = stored.or_else(|_| {
         let pem = Certificate::generate(address)?;
-        write(file, &pem).and_then(|()| Certificate::read(&pem))
+        if let Err(error) = write(file, &pem) {
+            tracing::warn!(%error, path = %file.display(), "the dashboard's certificate lasts until the daemon stops");
+        }
+        Certificate::read(&pem)
     });
     let certificate =
         certificate.with_context(|| format!("--dashboard-addr: {}", file.display()))?;
