@@ -84,18 +84,43 @@ impl EnvSecret {
         Ok((!given.is_empty()).then(|| lines.collect()))
     }
 
-    /// Finds a `.env` of the project below a directory in which a variable has another value than in the secret.
-    /// Returns the file and the variable.
-    pub fn placeholder_in(&self, directory: &Path) -> Option<(PathBuf, String)> {
-        let files = self.own_files().filter(|it| it.starts_with(directory));
-        files.chain([directory.join(DOT_ENV)]).find_map(|file| {
-            let mut written = Values::new();
-            dotenv::read(&file, &self.variables(), &mut written).ok()?;
-            let differs = |(name, value): &(String, String)| {
-                self.values.get(name).is_some_and(|it| it != value)
-            };
-            Some((file, written.into_iter().find(differs)?.0))
-        })
+    /// Finds a `.env` at any depth of a directory in which a variable has another value than in the secret.
+    /// Returns the file and the variable. `is_sent` gets the file's path within the directory.
+    pub fn placeholder_in(
+        &self,
+        directory: &Path,
+        is_sent: &dyn Fn(&Path) -> bool,
+    ) -> Option<(PathBuf, String)> {
+        let mut next = vec![PathBuf::new()];
+        while let Some(inside) = next.pop() {
+            let file = directory.join(&inside).join(DOT_ENV);
+            if let Some(name) = self
+                .replaced_in(&file)
+                .filter(|_| is_sent(&inside.join(DOT_ENV)))
+            {
+                return Some((file, name));
+            }
+            // Links are sent as links.
+            let entries = std::fs::read_dir(directory.join(&inside))
+                .into_iter()
+                .flatten()
+                .flatten();
+            let below = entries.filter(|it| it.file_type().is_ok_and(|kind| kind.is_dir()));
+            next.extend(below.map(|it| inside.join(it.file_name())));
+        }
+        None
+    }
+
+    /// Returns a variable of a file that has another value in the secret.
+    fn replaced_in(&self, file: &Path) -> Option<String> {
+        let mut written = Values::new();
+        // What stands before a mistake counts.
+        let _ = file
+            .is_file()
+            .then(|| dotenv::read(file, &self.variables(), &mut written))?;
+        let differs =
+            |(name, value): &(String, String)| self.values.get(name).is_some_and(|it| it != value);
+        written.into_iter().find(differs).map(|it| it.0)
     }
 
     fn variables(&self) -> Variables {

@@ -90,8 +90,8 @@ impl Translation<'_> {
             .project
             .env_secret
             .as_ref()
-            .and_then(|it| it.placeholder_in(directory));
-        match found.filter(|(file, _)| is_sent(file.strip_prefix(directory).unwrap_or(file))) {
+            .and_then(|it| it.placeholder_in(directory, is_sent));
+        match found {
             None => Ok(()),
             Some((file, variable)) => Err(format!(
                 "the directory has {}, where {variable} has another value than in --env-secret; {remedy}",

@@ -398,7 +398,7 @@ fn with_env_secret(keys: &str, more: &str, ignored: &str) -> Result<String, Stri
     let files: [(&str, &[u8]); 5] = [
         ("compose.yaml", text.as_bytes()),
         (".env", b"WORD=changeme\nURL=db:${WORD}\n"),
-        ("api/.env", b"WORD=changeme\n"),
+        ("api/config/.env", b"WORD=changeme\n"),
         ("Dockerfile", b"FROM scratch"),
         (".dockerignore", ignored.as_bytes()),
     ];
@@ -427,7 +427,7 @@ fn the_secret_of_a_source_counts_wherever_dot_env_is_read() {
             "",
             "MORE=1 URL=db:${WORD} WORD=real",
         ),
-        ("env_file: api/.env", "", "WORD=real"),
+        ("env_file: api/config/.env", "", "WORD=real"),
         (
             "env_file: [{path: none/.env, required: false}]",
             "",
@@ -438,7 +438,7 @@ fn the_secret_of_a_source_counts_wherever_dot_env_is_read() {
         ("build: .", "", ""),
     ] {
         assert_eq!(
-            with_env_secret(keys, more, ".env").unwrap(),
+            with_env_secret(keys, more, "**/.env").unwrap(),
             expected,
             "{keys}"
         );
