@@ -140,7 +140,6 @@ impl Image {
 
     /// Refuses a task of this image that cannot run, or warns of what it will miss.
     pub fn review(&self, container: &ContainerSpec) -> crate::Result<Vec<String>> {
-        self.check_labels(container)?;
         let mut warnings = Vec::new();
         if !self.unserved.is_empty() {
             warnings.push(format!(
@@ -156,15 +155,6 @@ impl Image {
             check.http_target().map_err(crate::Error::invalid)?;
         }
         Ok(warnings)
-    }
-
-    /// Refuses labels that restrict another kind of task than this image is.
-    pub fn check_labels(&self, container: &ContainerSpec) -> crate::Result<()> {
-        match self.wasm_kind {
-            Some(kind) => crate::labels::check_for_guest(&container.labels, kind),
-            None if self.is_linux() => crate::labels::check_for_container(&container.labels),
-            None => Ok(()),
-        }
     }
 
     /// True for a container image of the nodes' operating system.

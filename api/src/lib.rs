@@ -64,6 +64,7 @@ pub mod reference;
 pub mod registry;
 pub mod relay;
 pub mod release;
+pub mod restrictions;
 pub mod runtime;
 pub mod sandbox;
 pub mod service_labels;

@@ -182,6 +182,22 @@ pub fn switch(options: Option<&Options>, name: &str) -> Result<Option<bool>> {
     value.map(|value| boolean(&key, value)).transpose()
 }
 
+/// Refuses the options of a request that would restrict a network of the swarm, which does not apply them. A
+/// rollback may bring back a network that has some.
+pub fn refuse_restrictions(spec: &NetworkSpec) -> Result<()> {
+    let restricts = |(key, value): &(&String, &String)| {
+        let mut read = BridgeOptions::default();
+        read.set(key, value).is_ok() && read.restricts()
+    };
+    match spec.options.iter().find(restricts) {
+        Some((key, _)) if spec.scope == NetworkScope::Swarm => {
+            let why = "a network of the swarm cannot apply this restriction; use --internal, separate networks, or an address for each published port";
+            Err(unsupported(key, why))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Checks the options of a new network. Returns warnings of those without an effect, which version 0.2.0
 /// has accepted.
 pub fn check(spec: &NetworkSpec) -> Result<Vec<String>> {
@@ -201,10 +217,6 @@ pub fn check(spec: &NetworkSpec) -> Result<Vec<String>> {
         match read.set(key, value) {
             Err(error) if is_local && error.class == Class::InvalidArgument => return Err(error),
             Err(error) => warnings.push(error.message),
-            Ok(()) if !is_local && read.restricts() => {
-                let why = "a network of the swarm cannot apply this restriction; use --internal, separate networks, or an address for each published port";
-                return Err(unsupported(key, why));
-            }
             Ok(()) if !is_local && read != BridgeOptions::default() => {
                 warnings.push(
                     unsupported(key, "it is an option of bridge networks of one node").message,

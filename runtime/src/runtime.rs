@@ -31,6 +31,7 @@ use wsw_api::files::NO_FILES;
 use wsw_api::image::Image;
 use wsw_api::network::Bridge;
 use wsw_api::problem::Warning;
+use wsw_api::restrictions::{self, Program};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
 use wsw_api::spec::MountKind;
@@ -304,8 +305,12 @@ impl Runtime {
     }
 
     fn choose(&self, request: &TaskRequest, image: Image) -> Result<Arc<dyn Controller>> {
-        let checked = image.check_labels(&request.spec.container);
-        checked.map_err(|error| Error::Invalid(error.message))?;
+        // The API refuses new ones, but earlier versions have stored such settings.
+        let (spec, program) = (&*request.spec, Program::of_image(&image));
+        let ignored = restrictions::check(spec, program, &[(spec, program)]);
+        for why in ignored.unwrap_or_default() {
+            tracing::warn!(task = %request.task, why, "a restriction has no effect");
+        }
         if image.is_linux() {
             let controller = self.container(request, image.clone())?;
             check_platform(&image).map(|()| controller)
@@ -317,12 +322,6 @@ impl Runtime {
     fn wasm_task(&self, request: &TaskRequest, image: Image) -> Result<Arc<dyn Controller>> {
         if let Some(standalone) = &request.standalone {
             check_wasm(&standalone.settings)?;
-        }
-        let swap = request.spec.resources.swap;
-        if swap.bytes.is_some_and(|bytes| bytes >= 0) || swap.swappiness.is_some() {
-            return Err(Error::Unsupported(
-                "Resources.SwapBytes and MemorySwappiness: a WebAssembly program cannot have them; leave them out".into(),
-            ));
         }
         if image.module_digest.is_empty() {
             return Err(Error::Unsupported(format!(

@@ -5,11 +5,9 @@
 //! Invariant: reading a value never fails, because earlier versions stored any. One that is not valid
 //! counts as unset.
 
-mod applied;
 mod table;
 mod wasm;
 
-pub use applied::{check_for_container, check_for_guest, check_for_service};
 pub use table::*;
 pub use wasm::{ShimGroup, WasmLabels, parse, swarm_store, volumes};
 

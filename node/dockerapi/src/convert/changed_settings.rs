@@ -2,17 +2,11 @@
 //!
 //! Invariant: a service that has such a setting can still be scaled and updated.
 
-use wsw_api::spec::{ServiceSpec, TaskSpec};
-use wsw_api::{Result, labels, network_options};
+use wsw_api::spec::TaskSpec;
+use wsw_api::{Result, network_options};
 
-/// Checks the settings in which `spec` differs from the service's current spec, if it has one.
-pub fn check(spec: &ServiceSpec, current: Option<&ServiceSpec>) -> Result<()> {
-    let current_labels = current.map(|it| &it.annotations.labels);
-    labels::check_for_service(&spec.annotations.labels, current_labels)?;
-    check_task(&spec.task, current.map(|it| &it.task))
-}
-
-fn check_task(task: &TaskSpec, current: Option<&TaskSpec>) -> Result<()> {
+/// Checks the settings in which `task` differs from the service's current spec, if it has one.
+pub fn check(task: &TaskSpec, current: Option<&TaskSpec>) -> Result<()> {
     if current != Some(task) {
         task.check_secret_passwords()?;
     }
@@ -46,14 +40,9 @@ mod tests {
         });
         for (task, field) in [(nameless, "Env[0]"), (renamed, "endpoint.ifname")] {
             for current in [None, Some(&plain)] {
-                assert!(
-                    check_task(&task, current)
-                        .unwrap_err()
-                        .message
-                        .contains(field)
-                );
+                assert!(check(&task, current).unwrap_err().message.contains(field));
             }
-            assert!(check_task(&task, Some(&task)).is_ok());
+            assert!(check(&task, Some(&task)).is_ok());
         }
     }
 }

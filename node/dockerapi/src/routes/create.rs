@@ -14,6 +14,7 @@ use crate::error::{Answer, ApiError};
 use axum::response::IntoResponse;
 use http::StatusCode;
 use wsw_api::TaskId;
+use wsw_api::restrictions::{self, Program};
 use wsw_api::standalone::{NetworkMode, Settings};
 use wsw_engine_types::create::{Config, HostConfig};
 use wsw_engine_types::{Updated, container::ContainerCreated};
@@ -45,6 +46,7 @@ pub async fn create(mut call: Call) -> Answer {
     let networks = networks(&call).await;
     let settings = settings(&call, config, &image, &networks)?;
     let is_discarded = settings.network == NetworkMode::Host && !settings.ports.is_empty();
+    restrictions::check_standalone(&settings, Program::of_image(&image))?;
     let advice = image.review(&settings.spec.container)?;
     let (id, mut warnings) = call.backend.container_create(name, settings).await?;
     warnings.extend(advice);
@@ -164,6 +166,11 @@ pub async fn update(mut call: Call) -> Answer {
     host.pids = host.pids.filter(|pids| *pids != 0 || call.version.has(40));
     let update = create::update(&host, call.backend.local().cpus)?;
     let id = standalone(&call, "update").await?;
+    if let Some(own) = local_task(&call, id)?.standalone
+        && let Ok(image) = call.backend.image(&own.image).await
+    {
+        restrictions::check_update(&update, Program::of_image(&image))?;
+    }
     let warnings = call.backend.container_update(id, update).await?;
     call::ok(&Updated {
         warnings: Some(warnings).filter(|warnings| !warnings.is_empty()),

@@ -40,6 +40,7 @@ pub mod plugins;
 pub mod problems;
 pub mod releases;
 pub mod remove;
+mod restrictions;
 mod service_networks;
 pub mod services;
 pub mod sources;

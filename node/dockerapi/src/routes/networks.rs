@@ -326,6 +326,7 @@ pub async fn create(mut call: Call) -> Answer {
     let mut spec = network::read(body)?;
     super::ownership::label(&call, access::Kind::Network, &mut spec.annotations)?;
     check_new(&call, &spec).await?;
+    wsw_api::network_options::refuse_restrictions(&spec)?;
     let warning = wsw_api::network_options::check(&spec)?.join("; ");
     if spec.scope == NetworkScope::Local {
         if let Some(user) = &call.user {

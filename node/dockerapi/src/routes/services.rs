@@ -100,12 +100,13 @@ pub async fn create(mut call: Call) -> Answer {
     }
     ownership::label_service(&call, &mut spec)?;
     hidden_passwords::of_new_service(&call, &mut spec.task).await?;
-    changed_settings::check(&spec, None)?;
+    changed_settings::check(&spec.task, None)?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
     ownership::check_service_images(&call, &spec, auth.clone()).await?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
+    advice.extend(super::restrictions::check(&call, &spec, None, auth.as_ref()).await?);
     if let Ok(image) = call.backend.image(&spec.task.container.image).await {
         advice.extend(wsw_planner::volumes::unkept(&spec, &image));
     }
@@ -173,7 +174,7 @@ pub async fn update(mut call: Call) -> Answer {
     service_networks::add_specs(&call, &mut spec.task).await?;
     let current = resolve::service(&call.view().await?, &call.name)?;
     hidden_passwords::of_service(&mut spec.task, Some(&current))?;
-    changed_settings::check(&spec, Some(&current.spec))?;
+    changed_settings::check(&spec.task, Some(&current.spec.task))?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
     let from = match call.query.get("registryAuthFrom").unwrap_or_default() {
@@ -195,6 +196,8 @@ pub async fn update(mut call: Call) -> Answer {
         warnings = review_image(&call, &spec.task).await?;
     }
     if rollback == Rollback::No {
+        let ignored = super::restrictions::check(&call, &spec, Some(&current), auth.as_ref());
+        warnings.extend(ignored.await?);
         warnings.extend(gateway::check_certificates(&call, Some(&current), &spec).await?);
     }
     let write = Write::UpdateService {
@@ -232,13 +235,10 @@ pub(super) async fn check_image(
     Ok(())
 }
 
-/// Compares an image with the service's settings, as far as this node knows it. Returns warnings.
+/// Compares a Wasm image with the service's settings, if this node has it. Returns warnings.
 pub(super) async fn review_image(call: &Call, task: &TaskSpec) -> Result<Vec<String>, Error> {
     match call.backend.image(&task.container.image).await {
         Ok(image) => image.review(&task.container),
-        Err(_) if task.placement.is_for_containers() => {
-            wsw_api::labels::check_for_container(&task.container.labels).map(|()| Vec::new())
-        }
         Err(_) => Ok(Vec::new()),
     }
 }

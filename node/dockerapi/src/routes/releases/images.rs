@@ -223,3 +223,26 @@ pub(super) async fn review(
     }
     Ok(warnings)
 }
+
+/// Refuses new restrictions that their tasks would not obey. A rollback has no new ones. Returns warnings.
+pub(super) async fn check_restrictions(
+    call: &Call,
+    view: &Store,
+    request: &ReleaseRequest,
+    parts: &[Arc<Part>],
+) -> Result<Vec<String>, ApiError> {
+    let built = request.services().iter().filter(|it| !it.unbuilt());
+    let names = std::collections::BTreeSet::from_iter(built.map(|it| it.spec().name()));
+    let mut warnings = Vec::new();
+    for part in parts {
+        let (name, auth) = (part.name.as_str(), part.auth.as_ref());
+        if let Some(spec) = part.spec.as_deref().filter(|_| names.contains(name)) {
+            let current = view.service_by_name(name).map(|it| &**it);
+            let ignored = crate::routes::restrictions::check(call, spec, current, auth).await;
+            let ignored =
+                ignored.map_err(|error| super::trial::of("service", name, error.into()))?;
+            warnings.extend(ignored.iter().map(|why| format!("service {name}: {why}")));
+        }
+    }
+    Ok(warnings)
+}

@@ -360,7 +360,7 @@ impl Trial {
             return Err(Error::conflict(format!("it is not of the stack {stack}")).into());
         }
         if let Some(spec) = &spec {
-            changed_settings::check(spec, current.map(|it| &**it))?;
+            changed_settings::check(&spec.task, current.map(|it| &it.task))?;
         }
         let (action, details) = match (current, &spec) {
             (_, None) => (Action::Remove, Vec::new()),

@@ -49,7 +49,14 @@ impl Trial {
     ) -> Result<(), ApiError> {
         let mut wanted = Vec::new();
         for body in request.networks() {
-            wanted.push(read(call, body.clone()).map_err(|it| of("network", body.name(), it))?);
+            let named = |error| of("network", body.name(), error);
+            let spec = read(call, body.clone()).map_err(named)?;
+            let known = copy.network_by_name(body.name());
+            if known.is_none_or(|it| it.spec.options != spec.options) {
+                wsw_api::network_options::refuse_restrictions(&spec)
+                    .map_err(|it| named(it.into()))?;
+            }
+            wanted.push(spec);
         }
         self.swaps = match request.restores {
             Some(number) => release::swaps_back(copy, &call.name, number),
