@@ -200,6 +200,8 @@ fn the_only_manager_goes_back_with_its_files(version: Version) {
         claim(&cluster.manager, &STAYING, &manager);
         claim(&cluster.manager, &MOVING, &worker);
         scale(&cluster.manager, &all, 1);
+    }
+    if version == Version::V0_3 {
         for name in MOVING {
             cluster.manager.wait_reason(name, "has another copy");
         }

@@ -426,8 +426,14 @@ impl Opened {
         let release = Release::unpack(version, archive);
         let recorded = ReleaseOutput::read(version, archive);
         // On an empty volume the database would write the same row again.
-        let rows = release.data_root(1).join("volumes/shop_rows/_data/rows");
         if version >= Version::V0_3 {
+            let on = |number| {
+                release
+                    .data_root(number)
+                    .join("volumes/shop_rows/_data/rows")
+            };
+            let rows = (1..=3).map(on).find(|file| file.exists());
+            let rows = rows.expect("a node has the volume");
             assert_eq!(std::fs::read_to_string(&rows).unwrap(), "row\n");
             std::fs::write(rows, "old\n").unwrap();
         }
