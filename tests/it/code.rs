@@ -33,7 +33,7 @@ fn cluster(manager: Node, workers: usize) -> Cluster {
     cluster
 }
 
-/// Loads an image on one worker and creates a service of it that runs on all workers. Nothing
+/// Loads an image on one worker and creates a service of its digest that runs on all workers. Nothing
 /// listens at the address of its registry.
 fn create(cluster: &Cluster, name: &str, wasm: &Path) {
     let worker = &cluster.workers[0];
@@ -41,14 +41,15 @@ fn create(cluster: &Cluster, name: &str, wasm: &Path) {
     worker
         .wsw(&["image", "load", "-q", "-i", &archive.to_string_lossy()])
         .ok();
-    worker
-        .line(&format!("tag {name} 127.0.0.1:1/{name}:1"))
+    let digest = worker
+        .line_with("image inspect -f {{.Id}}", &[&[name]])
         .ok();
     cluster
         .manager
         .line(&format!(
             "service create -q -d --name {name} --mode global --constraint node.role==worker \
-             127.0.0.1:1/{name}:1"
+             127.0.0.1:1/{name}@{}",
+            digest.trim()
         ))
         .ok();
 }

@@ -16,7 +16,7 @@ pub(crate) fn prepare(cluster: &Cluster) {
     cluster.set_availability(&cluster.manager, "drain");
     cluster.set_availability(&cluster.workers[1], "pause");
     let [.., image] = program_images(cluster.manager.directory());
-    for node in &cluster.workers {
+    for node in cluster.nodes() {
         node.wsw(&["load", "-q", "-i", &image.to_string_lossy()])
             .ok();
     }
