@@ -80,7 +80,7 @@ pub(super) async fn after_restore(session: &Session) -> Result<(), Error> {
     if !list.items.is_empty() {
         output::warn(&format!(
             "A backup does not know what was withdrawn after it was made, so these are suspended:\n\n{}\n\
-             Remove, renew, demote or revoke again what was withdrawn, and replace again the secrets that were \
+             Remove, renew, demote or revoke again what was withdrawn, and replace again the secrets or the root certificate that were \
              replaced. Then run:\n  wsw swarm confirm --all",
             render(&list.items)?
         ));

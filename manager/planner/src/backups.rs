@@ -7,6 +7,7 @@ use crate::volumes::{self, Mounted};
 use crate::{Store, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
 use wsw_api::automation::STACK;
 use wsw_api::credential::{Bound, Destination};
 use wsw_api::id::ServiceId;
@@ -258,6 +259,13 @@ pub fn check_writable(view: &Store, name: &str, repository: &Repository) -> Resu
     let original = (view.cluster()).and_then(|it| it.spec.annotations.labels.get(COPY_OF));
     if original.is_some_and(|to| !is_shared || is_below(to)) {
         return Err("this swarm is a copy, and writes only to a new place that it gets with wsw swarm update --backup-to".into());
+    }
+    // The grant of the volume's own place may have been revoked.
+    let stack = view.owner(&Name::new(Kind::Volume, name));
+    if let Some(stack) = stack.filter(|it| !is_shared && view.is_stack_suspended(it)) {
+        return Err(format!(
+            "its stack is suspended since the swarm was restored; run wsw swarm confirm stack:{stack}"
+        ));
     }
     let saved = view.swarm_backups().and_then(|it| it.saves.last.as_ref());
     let is_own = saved.map(|it| &it.0.url) == state_repository(view).as_ref().map(|it| &it.url);

@@ -123,6 +123,10 @@ pub fn due(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Due {
     let mut stacks: BTreeMap<&str, (Vec<Follower<'_>>, bool)> = BTreeMap::new();
     for service in view.services() {
         let (labels, stored) = (&service.spec.annotations.labels, view.followed(&service.id));
+        // New code would get grants that may have been revoked.
+        if stack_of(labels).is_some_and(|stack| view.is_stack_suspended(stack)) {
+            continue;
+        }
         let Some(follow) = Follow::of_stored(labels) else {
             due.writes.extend(stored.map(|own| {
                 let rows = vec![(service.id, own.version, None)];

@@ -7,10 +7,11 @@
 //! join tokens   are replaced
 //! unlock key    is replaced by the client, which can show the new one; a problem until then
 //! users         get no connection                       (removed, renewed, given a lower role)
-//! stacks        no user and no source uses their grants (revoked grants, removed sources)
+//! stacks        no user, source, followed tag or backup uses their grants (revoked grants, removed sources)
 //! nodes         get no session, certificate or peers    (removed, demoted)
 //! ```
 //! Invariant: a suspension stops no task.
+//! Never: replaces the root. Its key is in the backup, and a rotation would wait for the lost nodes.
 
 use crate::Store;
 use crate::control::{Decision, pause_source};
@@ -72,6 +73,10 @@ pub fn suspend<E>(
 impl Store {
     pub fn is_node_suspended(&self, node: &NodeId) -> bool {
         (self.cluster()).is_some_and(|it| it.suspended.nodes.contains(node))
+    }
+
+    pub(crate) fn is_stack_suspended(&self, stack: &str) -> bool {
+        (self.cluster()).is_some_and(|it| it.suspended.stacks.contains(stack))
     }
 
     /// Refuses a user that is suspended, or has a role in a stack that is.
@@ -234,15 +239,17 @@ pub(crate) fn confirm(view: &Store, names: &[String]) -> Result<Decision> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backups::check_writable;
     use crate::dispatcher::{Heartbeat, Sessions};
     use crate::fixture::{World, node_id};
-    use wsw_api::access::Role;
+    use wsw_api::access::{Kind, Name, Role};
     use wsw_api::control::Write;
     use wsw_api::feature::LATEST_LEVEL;
     use wsw_api::id::SessionId;
     use wsw_api::object::NodeState;
     use wsw_api::source::{Settings, SourceWrite};
     use wsw_api::time::{SECOND, Time};
+    use wsw_api::volume::Repository;
 
     const ANA: UserId = UserId::from_bytes([7; 16]);
 
@@ -306,6 +313,21 @@ mod tests {
         assert_eq!(list(&world.store).len(), 2, "the other nodes");
         confirm(&mut world, "*").unwrap();
         assert!(world.store.cluster().unwrap().suspended.is_empty());
+    }
+
+    #[test]
+    fn a_suspended_stack_backs_nothing_up_to_its_own_place() {
+        let mut world = restored();
+        let owner = (Name::new(Kind::Volume, "shop_db"), Some("shop".to_owned()));
+        world.apply(vec![Change::SetOwners(vec![owner])]);
+        let repository = Repository {
+            url: "rest:https://example.com/shop_db".into(),
+            secret: "keys".into(),
+        };
+        let check = |world: &World| check_writable(&world.store, "shop_db", &repository);
+        assert!(check(&world).unwrap_err().ends_with("confirm stack:shop"));
+        confirm(&mut world, "stack:shop").unwrap();
+        check(&world).unwrap();
     }
 
     #[test]

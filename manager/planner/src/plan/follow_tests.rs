@@ -74,6 +74,19 @@ fn age_counts_from_the_first_sight_of_each_digest() {
 }
 
 #[test]
+fn a_suspended_stack_follows_no_tag() {
+    let (mut world, _) = following(&[(wsw_api::automation::STACK, "shop")]);
+    let mut cluster = (**world.store.cluster().unwrap()).clone();
+    cluster.suspended.stacks.insert("shop".into());
+    world.apply(vec![wsw_api::entry::Change::PutCluster(Box::new(cluster))]);
+    assert_eq!(lead(&mut world, HOUR, Ok('a')), 0);
+
+    let names = vec!["*".into()];
+    world.write(Write::Confirm { names }).unwrap();
+    assert_eq!(lead(&mut world, 0, Ok('a')), 1);
+}
+
+#[test]
 fn notify_releases_nothing() {
     let (mut world, id) = following(&[(FOLLOW_MODE, "notify")]);
     assert_eq!(lead(&mut world, HOUR, Ok('b')), 1);

@@ -8,10 +8,10 @@ use crate::error::{Answer, ApiError};
 use crate::rule::Object;
 use crate::time::rfc3339_seconds;
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 use wsw_access::Identity;
 use wsw_api::access::{Access, Login, Role, User};
@@ -81,7 +81,7 @@ async fn until_open(address: (IpAddr, u16)) {
 /// Refuses a port that would lock all users out of this manager. Other managers report theirs as a problem.
 fn check_free(call: &Call, port: u16) -> Result<(), ApiError> {
     for address in call.backend.local().published_on {
-        match TcpListener::bind((address, port)) {
+        match try_bind(SocketAddr::new(address, port)) {
             Err(error) if address.is_ipv4() || error.kind() == ErrorKind::AddrInUse => {
                 return Err(ApiError::invalid(format!("--api-port {port}: {error}")));
             }
@@ -89,6 +89,17 @@ fn check_free(call: &Call, port: u16) -> Result<(), ApiError> {
         }
     }
     Ok(())
+}
+
+/// Does not listen: a process that the daemon forks meanwhile has a copy of the socket for a moment, and that of a
+/// listener would keep the port.
+fn try_bind(address: SocketAddr) -> std::io::Result<()> {
+    let socket = match address {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 fn summary(user: &User) -> UserSummary {
