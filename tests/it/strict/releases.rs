@@ -346,14 +346,14 @@ fn same_stack(node: &Node, recorded: &ReleaseOutput) {
     for command in ["route ca", "kv get shop visits"] {
         assert_eq!(node.line(command).ok(), recorded.output(command));
     }
-    // The other columns follow the clock, or the disk.
+    // The other columns follow the clock, the disk, or the machine's name.
     for (command, columns) in [
-        ("route ls", &[0, 1, 2, 3, 4]),
-        ("volume ls --cluster", &[0, 1, 3, 4, 5]),
+        ("route ls", [0, 1, 2, 4]),
+        ("volume ls --cluster", [0, 3, 4, 5]),
     ] {
         let chosen = |rows: Vec<Vec<String>>| -> Vec<_> {
-            // A status ends with the age of a standby's copy.
-            let timeless = |text: &String| text.split(", ").next().map(str::to_owned);
+            // A status ends with the machine of a standby, and the age of its copy.
+            let timeless = |text: &String| text.split(" on ").next().map(str::to_owned);
             let of = |row: &Vec<String>| columns.map(|column| row.get(column).and_then(timeless));
             rows.iter().map(of).collect()
         };
