@@ -21,8 +21,8 @@
 use crate::reference::{DEFAULT_DOMAIN, Parts};
 use std::fmt;
 
-/// Other names of Docker Hub, in `config.json` and in BuildKit.
-const HUB_ALIASES: [&str; 3] = ["", "index.docker.io", "registry-1.docker.io"];
+/// Subdomains that also mean Docker Hub: that of `config.json`, and the one that serves its registry.
+const HUB_NODES: [&str; 2] = ["index", "registry-1"];
 
 /// A server, or a path on one, in a form in which equal places have equal texts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,9 +35,12 @@ pub struct Destination {
 /// Returns the registry in an address of Docker's configuration, such as `https://index.docker.io/v1/`.
 pub fn registry_name(address: &str) -> &str {
     let address = address.split_once("://").map_or(address, |(_, rest)| rest);
-    match address.split('/').next().unwrap_or_default() {
-        name if HUB_ALIASES.contains(&name) => DEFAULT_DOMAIN,
-        name => name,
+    let name = address.split('/').next().unwrap_or_default();
+    let is_hub =
+        |(node, domain): (&str, &str)| HUB_NODES.contains(&node) && domain == DEFAULT_DOMAIN;
+    match name.is_empty() || name.split_once('.').is_some_and(is_hub) {
+        true => DEFAULT_DOMAIN,
+        false => name,
     }
 }
 
@@ -159,7 +162,7 @@ mod tests {
     fn a_login_is_for_one_registry_under_all_its_names() {
         for (address, image, is_sent) in [
             ("https://index.docker.io/v1/", "app", true),
-            ("docker.io", "registry-1.docker.io/me/app:1", true),
+            ("docker.io", "index.docker.io/me/app:1", true),
             ("http://Reg.example/v2", "reg.example:443/a@sha256:00", true),
             ("reg.example:5000", "reg.example:5001/a", false),
             ("reg.example", "reg.example.org/a", false),
