@@ -57,12 +57,19 @@ fn protect(bundle: &Path, task: TaskId, pid: u32) -> io::Result<()> {
         let noted = noted.collect::<io::Result<BTreeSet<_>>>()?;
         // A target that is missing lies under a later mount.
         let targets = targets.iter().filter_map(|path| path.canonicalize().ok());
+        let targets: BTreeSet<PathBuf> = targets.collect();
         if let Some(missing) = noted.iter().find(|target| !points.contains(target)) {
             let why = format!("nothing is mounted on {}", missing.display());
             return Err(io::Error::other(why));
         }
-        let mut inner = below(&points, &noted, &targets.collect()).into_iter();
-        inner.try_for_each(make_read_only)
+        for point in below(&points, &noted, &targets) {
+            // One call for a whole tree also reaches the mounts that others hide.
+            let has_own = targets
+                .iter()
+                .any(|it| it != point && it.starts_with(point));
+            make_read_only(point, !has_own)?;
+        }
+        Ok(())
     })
 }
 
@@ -79,8 +86,8 @@ fn below<'a>(
     points.iter().map(AsRef::as_ref).filter(is_noted).collect()
 }
 
-fn make_read_only(point: &Path) -> io::Result<()> {
-    let done = kernel::open_source(point).and_then(|it| kernel::make_read_only(it.as_fd(), false));
+fn make_read_only(point: &Path, deep: bool) -> io::Result<()> {
+    let done = kernel::open_source(point).and_then(|it| kernel::make_read_only(it.as_fd(), deep));
     done.or_else(|error| match error.kind() {
         // Another mount hides it, or it was unmounted meanwhile.
         ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::InvalidInput => Ok(()),
