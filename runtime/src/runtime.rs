@@ -284,6 +284,13 @@ impl Runtime {
             .unwrap_or_default()
     }
 
+    /// What containers of this node lack because their rules are refused now.
+    pub fn refusals(&self) -> Vec<wsw_api::ability::Lack> {
+        self.containers()
+            .map(|it| it.refusals())
+            .unwrap_or_default()
+    }
+
     /// Proof of the containers' data plane; none without containers.
     pub fn proof(&self) -> Option<&Arc<wsw_container_net::Proof>> {
         Some(self.containers().ok()?.proof())

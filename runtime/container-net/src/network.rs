@@ -56,6 +56,11 @@ impl Network {
         &self.firewall
     }
 
+    /// Reason why the default bridge has no firewall rules.
+    pub fn refusal(&self) -> Option<String> {
+        self.firewall.refusal(self.bridge.name())
+    }
+
     pub fn namespace(&self, task: TaskId) -> PathBuf {
         self.namespaces.join(task.to_string())
     }

@@ -453,7 +453,8 @@ impl Mounts {
                 .ancestors()
                 .find(|path| path.file_name().is_some_and(|name| name == DIRECTORY))
                 .and_then(Path::parent);
-            if bundle.is_some_and(&keeps) {
+            // The directory of a shim is a mount without Landlock, and goes with the shim.
+            if bundle.is_some_and(&keeps) || point.parent() == Some(directory) {
                 continue;
             }
             tracing::info!(path = %point.display(), "unmounting what a dead task left");

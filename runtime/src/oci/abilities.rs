@@ -36,15 +36,31 @@ pub(super) async fn keep_proved(containers: Weak<Containers>) {
         is_due = proof.has_failed()
             || containers
                 .upgrade()
-                .is_some_and(|it| it.has_refused_rules());
+                .is_some_and(|it| !it.refusals().is_empty());
     }
 }
 
 impl Containers {
-    fn has_refused_rules(&self) -> bool {
-        self.network.firewall().has_failed()
-            || self.router.problem().is_some()
-            || !self.ports.problems().is_empty()
+    /// What the node lacks because its real rules are refused, which the proof may not show. Cheap.
+    pub(crate) fn refusals(&self) -> Vec<Lack> {
+        let firewall = self
+            .network
+            .refusal()
+            .map(|why| Ability::Firewall.lacking(why));
+        let overlay = self.router.problem().map(|it| (Ability::Overlay, it));
+        let others = overlay.into_iter().chain(self.ports.problems());
+        let others = others.map(|(ability, warning)| ability.lacking(warning.problem));
+        firewall.into_iter().chain(others).collect()
+    }
+
+    /// Refuses the task of a service on a bridge that is cut off. A standalone container may still be of use.
+    pub(super) fn check_way_out(&self, request: &TaskRequest) -> Result<()> {
+        let is_affected = Owner::of(request.task, request.service) != Owner::Standalone
+            && self.network.bridge.address_of(request.task).is_some();
+        match self.network.refusal().filter(|_| is_affected) {
+            Some(why) => Err(Error::Temporary(why)),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn lacks(&self) -> Vec<Lack> {
@@ -65,6 +81,7 @@ impl Containers {
         let proved = self.proof.lacks().borrow().clone();
         known
             .chain(proved)
+            .chain(self.refusals())
             .chain(self.missing_limits().lacks())
             .collect()
     }

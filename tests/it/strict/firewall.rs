@@ -18,7 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
 /// Network namespace of a host or container, with its address.
 pub struct Peer {
     namespace: std::fs::File,
-    address: IpAddr,
+    pub address: IpAddr,
 }
 
 impl Peer {

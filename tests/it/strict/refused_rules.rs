@@ -93,6 +93,11 @@ fn a_container_without_rules_is_closed_to_neighbours() {
     let container = lan.container("bridge");
     lan.host.reaches(&container, 81);
     lan.neighbour.misses(&container, 82);
+    let outwards = lan.host.sh(&format!(
+        "ip route get 10.77.0.2 from {} iif $(ip -o link show type bridge | cut -d: -f2) 2>&1 || true",
+        container.address
+    ));
+    assert!(outwards.contains("Permission denied"), "{outwards}");
     assert!(lan.warnings().contains("nft: Error: not on this machine"));
 
     std::fs::remove_file(refused).unwrap();

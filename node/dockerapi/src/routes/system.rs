@@ -41,14 +41,17 @@ pub async fn info(call: Call) -> Answer {
         Ok(store) => (Some(store), None),
         Err(error) => (call.known().await.ok(), Some(error.message)),
     };
+    // A probe also renews the problems in the description.
+    let warnings = match call.restricted() {
+        Some(_) => None,
+        None => Some(call.backend.warnings(call.query.flag("probe")).await),
+    };
     let mut local = call.backend.local();
     let problems = &mut local.description.problems;
-    if call.restricted().is_some() {
+    match warnings {
+        Some(warnings) => problems.extend(warnings.iter().map(Warning::for_info)),
         // They name the services of all stacks.
-        problems.clear();
-    } else {
-        let warnings = call.backend.warnings(call.query.flag("probe")).await;
-        problems.extend(warnings.iter().map(Warning::for_info));
+        None => problems.clear(),
     }
     let info = system::info(
         &local,

@@ -13,6 +13,8 @@ use wsw_api::problem::FAILING_ROUTES;
 use wsw_worker::Worker;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// Refused rules are written again about as often.
+const REFUSALS_INTERVAL: Duration = Duration::from_secs(3);
 /// The routes of a service fail if a tenth of the requests do in each interval of a series, and this many
 /// in all of it.
 const MIN_FAILURES: u64 = 20;
@@ -62,15 +64,20 @@ pub(crate) async fn report(node: Weak<Node>, worker: Worker) {
     );
 }
 
-/// Passes the result of each proof of the data plane on to the scheduler.
+/// Passes the result of each proof of the data plane, and each change of the refused rules, on to the scheduler.
 async fn report_lacks(node: &Weak<Node>, worker: &Worker) {
     let lacks = node
         .upgrade()
         .and_then(|node| Some(node.runtime.proof()?.lacks()));
     let Some(mut lacks) = lacks else { return };
-    loop {
-        worker.describe().await;
-        if lacks.changed().await.is_err() {
+    let mut known = None;
+    while let Some(refusals) = node.upgrade().map(|node| node.runtime.refusals()) {
+        let current = Some((refusals, lacks.borrow_and_update().clone()));
+        if current != known {
+            worker.describe().await;
+            known = current;
+        }
+        if let Ok(Err(_)) = tokio::time::timeout(REFUSALS_INTERVAL, lacks.changed()).await {
             return;
         }
     }

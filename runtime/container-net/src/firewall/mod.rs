@@ -119,6 +119,8 @@ struct State {
 #[derive(Debug, Default)]
 struct Problems {
     rules: Option<Warning>,
+    /// Interfaces of the bridges in the last rules that were written.
+    with_rules: Vec<String>,
     foreign: Option<Warning>,
     /// Families for which disabled forwarding is a problem.
     forwarded: Vec<Family>,
@@ -223,9 +225,12 @@ impl Firewall {
         })
     }
 
-    /// Returns true while the rules of the bridges cannot be written. Never waits for a program.
-    pub fn has_failed(&self) -> bool {
-        self.problems.lock().rules.is_some()
+    /// Reason why a bridge cannot get its rules; none if it has them. Never waits for a program.
+    pub fn refusal(&self, interface: &str) -> Option<String> {
+        let problems = self.problems.lock();
+        let has_rules = problems.with_rules.iter().any(|it| it == interface);
+        let refused = problems.rules.as_ref().filter(|_| !has_rules);
+        refused.map(|warning| warning.problem.clone())
     }
 
     /// Writes the rules that one bridge would have into the calling thread's namespace, which is not the
@@ -330,11 +335,14 @@ impl Firewall {
             return;
         }
 
-        let sealed = routing::replace(&state.sealed, &Vec::from_iter(&bare))
-            .and_then(|()| routing::exclude(state.guests, &state.sealed, &bare));
-        match sealed {
-            Ok(()) => state.sealed = bare,
-            Err(error) => tracing::debug!(%error, "cannot cut off bridges without rules"),
+        for bridge in bare {
+            if state.sealed.contains(&bridge) {
+                continue;
+            }
+            match routing::seal(&bridge, state.guests) {
+                Ok(()) => state.sealed.push(bridge),
+                Err(error) => tracing::debug!(%error, "cannot cut off a bridge without rules"),
+            }
         }
     }
 
@@ -374,7 +382,7 @@ impl Firewall {
         // An earlier daemon process may have sealed any of them.
         let sealed = std::mem::take(&mut state.sealed);
         let known = [&state.written[..], &sealed, &bridges].concat();
-        let _ = routing::exclude(state.guests, &known, &[]);
+        routing::unseal(&known, state.guests);
         if let Err(error) = routing::replace(&known, &marked) {
             tracing::warn!(%error, "no policy routing: networks are not isolated while the firewall is reloaded");
         }
@@ -382,7 +390,9 @@ impl Firewall {
         if bridges.is_empty() {
             self.forwarding.release(&guards, &state.written);
         }
-        self.problems.lock().forwarded = forwarded;
+        let mut problems = self.problems.lock();
+        problems.forwarded = forwarded;
+        problems.with_rules = bridges.iter().map(|it| it.interface.clone()).collect();
         state.written = bridges;
         Ok(())
     }

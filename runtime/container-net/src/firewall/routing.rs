@@ -1,7 +1,8 @@
 //! Routing rules that keep bridges isolated while the firewall rules are missing.
 //!
 //! ```text
-//! 32699: to SUBNET uidrange GUESTS prohibit   only while the rules cannot be written
+//! 32699: to SUBNET uidrange GUESTS prohibit   these two seal a bridge whose rules cannot be written
+//! 32699: iif BRIDGE prohibit
 //! 32700: to SUBNET iif lo lookup main     the node's own packets
 //! 32701: to SUBNET fwmark 0 blackhole
 //! ```
@@ -19,31 +20,10 @@ use wsw_api::subnet::Subnet;
 /// Shortly before the main table (32766), so that the host's own rules come first.
 const PRIORITY: u32 = 32_700;
 
+const NEW: u16 = ACK | (libc::NLM_F_CREATE | libc::NLM_F_EXCL) as u16;
+
 /// Adds the rules of the new bridges, and removes those that only the old ones had.
 pub(super) fn replace(old: &[Bridge], new: &[&Bridge]) -> io::Result<()> {
-    change(old, new, |kind, flags, subnet| {
-        messages(kind, flags, subnet).into()
-    })
-}
-
-/// Keeps the user of guests from connecting to the new bridges, and no longer to the old ones.
-pub(super) fn exclude(guests: Option<u32>, old: &[Bridge], new: &[Bridge]) -> io::Result<()> {
-    let Some(user) = guests else { return Ok(()) };
-    change(old, &Vec::from_iter(new), |kind, flags, subnet| {
-        let condition = RuleAttribute::UidRange(RuleUidRange {
-            start: user,
-            end: user,
-        });
-        let rule = rule(subnet, PRIORITY - 1, 0, RuleAction::Prohibit, condition);
-        vec![Message::new(kind, flags, &rule)]
-    })
-}
-
-fn change(
-    old: &[Bridge],
-    new: &[&Bridge],
-    messages: impl Fn(u16, u16, &Subnet) -> Vec<Message>,
-) -> io::Result<()> {
     let socket = Socket::open()?;
     let wanted: BTreeSet<&Subnet> = new.iter().flat_map(|bridge| &bridge.subnets).collect();
     let old: BTreeSet<&Subnet> = old.iter().flat_map(|bridge| &bridge.subnets).collect();
@@ -52,17 +32,67 @@ fn change(
             let _ = socket.ask(message);
         }
     }
-    let flags = ACK | (libc::NLM_F_CREATE | libc::NLM_F_EXCL) as u16;
-    for message in wanted
-        .into_iter()
-        .flat_map(|subnet| messages(libc::RTM_NEWRULE, flags, subnet))
-    {
-        match socket.ask(message) {
-            Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
-            _ => {}
+    for subnet in wanted {
+        add(&socket, messages(libc::RTM_NEWRULE, NEW, subnet))?;
+    }
+    Ok(())
+}
+
+/// Cuts a bridge off from everything but the node's own processes, of which guests are none. A subnet that
+/// an earlier daemon process has guarded stays as it is.
+pub(super) fn seal(bridge: &Bridge, guests: Option<u32>) -> io::Result<()> {
+    let socket = Socket::open()?;
+    for subnet in &bridge.subnets {
+        if add(&socket, messages(libc::RTM_NEWRULE, NEW, subnet))? {
+            let rules = seals(bridge, subnet, guests).into_iter();
+            add(
+                &socket,
+                rules.map(|rule| Message::new(libc::RTM_NEWRULE, NEW, &rule)),
+            )?;
         }
     }
     Ok(())
+}
+
+/// Removes what [`seal`] has added beyond the rules of [`replace`].
+pub(super) fn unseal(bridges: &[Bridge], guests: Option<u32>) {
+    let Ok(socket) = Socket::open() else { return };
+    for bridge in bridges {
+        let subnets = bridge.subnets.iter();
+        for rule in subnets.flat_map(|subnet| seals(bridge, subnet, guests)) {
+            // Most bridges were never sealed.
+            let _ = socket.ask(Message::new(libc::RTM_DELRULE, ACK, &rule));
+        }
+    }
+}
+
+/// Returns true if any of the rules is new.
+fn add(socket: &Socket, rules: impl IntoIterator<Item = Message>) -> io::Result<bool> {
+    let mut is_new = false;
+    for rule in rules {
+        match socket.ask(rule) {
+            Ok(()) => is_new = true,
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(is_new)
+}
+
+fn seals(bridge: &Bridge, subnet: &Subnet, guests: Option<u32>) -> Vec<Vec<u8>> {
+    let prohibit =
+        |to: &Subnet, condition| rule(to, PRIORITY - 1, 0, RuleAction::Prohibit, condition);
+    let everywhere = Subnet::new(subnet.base(), 0);
+    let outwards =
+        everywhere.map(|to| prohibit(&to, RuleAttribute::Iifname(bridge.interface.clone())));
+    let of_guests = guests.map(|user| {
+        let users = RuleUidRange {
+            start: user,
+            end: user,
+        };
+        prohibit(subnet, RuleAttribute::UidRange(users))
+    });
+    outwards.into_iter().chain(of_guests).collect()
 }
 
 fn messages(kind: u16, flags: u16, subnet: &Subnet) -> [Message; 2] {

@@ -58,9 +58,9 @@ impl Proof {
         self.lacks.subscribe()
     }
 
-    /// Returns true if the last proof has missed something that most swarms use.
+    /// Returns true if the last proof has missed something.
     pub fn has_failed(&self) -> bool {
-        has_common(&self.lacks.borrow())
+        !self.lacks.borrow().is_empty()
     }
 
     /// Warnings for `info`, one for each cause, except for abilities that have one already.
@@ -86,9 +86,8 @@ impl Proof {
             let permit = self.running.clone().lock_owned().await;
             let (this, (done, finished)) = (self.clone(), oneshot::channel());
             let work = move || {
-                // One failure may be a coincidence.
-                let first = Some(this.find_lacks()).filter(|lacks| !has_common(lacks));
-                let found = first.unwrap_or_else(|| this.find_lacks());
+                let known = this.lacks.borrow().clone();
+                let found = confirmed(&known, || this.find_lacks());
                 this.lacks
                     .send_if_modified(|known| std::mem::replace(known, found) != *known);
                 drop(permit);
@@ -143,8 +142,17 @@ fn prove_overlay() -> (Ability, io::Result<()>) {
     }
 }
 
-fn has_common(lacks: &[Lack]) -> bool {
-    lacks.iter().any(|lack| COMMON.contains(&lack.ability))
+/// Returns the lacks that two attempts in a row find, since one failure may be a coincidence.
+fn confirmed(known: &[Lack], mut attempt: impl FnMut() -> Vec<Lack>) -> Vec<Lack> {
+    let is_among = |lacks: &[Lack], lack: &Lack| lacks.iter().any(|it| it.ability == lack.ability);
+    let first = attempt();
+    if first.iter().all(|lack| is_among(known, lack)) {
+        return first;
+    }
+
+    let mut second = attempt();
+    second.retain(|lack| is_among(&first, lack));
+    second
 }
 
 #[cfg(test)]
@@ -153,6 +161,19 @@ mod tests {
     use wsw_api::network::NetworkDefaults;
     use wsw_test_support::prerequisites::Prerequisite::{Feature, Program, Root};
     use wsw_test_support::require;
+
+    #[test]
+    fn a_lack_counts_once_it_was_found_twice() {
+        let [fence, ipv6] = [Ability::Fence, Ability::Ipv6].map(|it| vec![it.lacking("refused")]);
+        let result = |known: &[Lack], attempts: &[&Vec<Lack>]| {
+            let mut attempts = attempts.iter();
+            confirmed(known, || Vec::clone(attempts.next().unwrap()))
+        };
+        assert_eq!(result(&[], &[&fence, &ipv6]), []);
+        assert_eq!(result(&[], &[&fence, &fence]), fence);
+        assert_eq!(result(&fence, &[&fence]), fence);
+        assert_eq!(result(&fence, &[&Vec::new()]), []);
+    }
 
     #[test]
     fn this_machine_carries_the_packets() {
