@@ -85,6 +85,10 @@ pub struct OwnCopy {
 pub struct WantedImage {
     pub name: String,
     pub auth: Option<RegistryAuth>,
+    /// The service, if the volume's home may say what the name means for it. The home has its data and secrets
+    /// anyway, so that is safe unless the service reaches beyond its container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from_home: Option<crate::ServiceId>,
 }
 
 /// Settings of a volume to create.

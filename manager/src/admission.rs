@@ -15,9 +15,9 @@ use wsw_api::id::NodeId;
 use wsw_api::spec::NodeRole;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_net::{Error, Gate, Peer, Protocol};
+use wsw_planner::control::suspensions::NODE_IS_SUSPENDED;
 use wsw_planner::dispatcher::REMOVED;
 use wsw_planner::store::Store;
-use wsw_planner::suspensions::NODE_IS_SUSPENDED;
 
 /// Tolerance for comparing certificates, which have seconds, with the state, which has nanoseconds.
 const ROUNDED: Nanos = SECOND;

@@ -56,7 +56,7 @@ impl Manager {
             let first = |store: &Store, raft_id| {
                 let addr = addr.clone();
                 let mut entry = first_entry(store, node, ManagerStatus { raft_id, addr })?;
-                if restored::is_copy(&root)? {
+                if restored::is_copy(&root.join(RAFT))? {
                     restored::suspend(&mut entry, store, node, &own)?;
                 }
                 Ok(entry)

@@ -22,8 +22,8 @@ use wsw_api::trust::{BACKDATE_SECONDS, clock_difference};
 use wsw_api::{Error, Result, worker_only};
 use wsw_net::Peer;
 use wsw_planner::Store;
+use wsw_planner::control::suspensions::NODE_IS_SUSPENDED;
 use wsw_planner::dispatcher::REMOVED;
-use wsw_planner::suspensions::NODE_IS_SUSPENDED;
 
 const WRONG_REQUEST: &str =
     "the certificate request cannot be used: it is damaged, or not for an ECDSA P-256 key";

@@ -36,7 +36,7 @@ use wsw_api::id::NodeId;
 use wsw_net::{
     Close, Connection, Error, FrameReceiver, FrameSender, Handler, RecvStream, SendStream,
 };
-use wsw_planner::suspensions::NODE_IS_SUSPENDED;
+use wsw_planner::control::suspensions::NODE_IS_SUSPENDED;
 
 /// Longest wait for the first frame, which is sent together with its stream.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! The end of every restore: the [suspensions](wsw_planner::suspensions) in the first entry of the new
+//! The end of every restore: the [suspensions](wsw_planner::control::suspensions) in the first entry of the new
 //! incarnation.
 //!
 //! Owns: the file `raft/copied`, by which `--force-new-cluster` tells a restored data root from a manager that
@@ -9,18 +9,18 @@ use crate::identity::{Identity, token};
 use crate::raft::crypto::random;
 use crate::raft::disk::Directory;
 use crate::raft::origin;
-use crate::start::RAFT;
 use std::io;
 use std::path::{Path, PathBuf};
 use wsw_api::entry::Entry;
 use wsw_api::feature::announced;
 use wsw_api::id::NodeId;
-use wsw_planner::{Store, suspensions};
+use wsw_planner::Store;
+use wsw_planner::control::suspensions;
 
 const COPIED: &str = "copied";
 
-fn marker(data_root: &Path) -> PathBuf {
-    data_root.join(RAFT).join(COPIED)
+fn marker(raft: &Path) -> PathBuf {
+    raft.join(COPIED)
 }
 
 /// Completes the first entry that follows the state of a backup.
@@ -38,12 +38,12 @@ pub(crate) fn suspend(
     Ok(())
 }
 
-/// Notes that the data root is a copy, if it is one, before its manager starts. Returns whether it is.
-pub(crate) fn note_copy(data_root: &Path, identity: &Identity) -> bool {
-    let directory = Directory::of_machine(data_root.join(RAFT), identity.data_key.clone());
+/// Notes that Raft's directory is a copy, if it is one, before its manager starts. Returns whether it is.
+pub(crate) fn note_copy(raft: &Path, identity: &Identity) -> bool {
+    let directory = Directory::of_machine(raft.to_owned(), identity.data_key.clone());
     // The start reports a directory that cannot be read.
     let is_copy = origin::is_copy(&directory).unwrap_or(true);
-    let path = marker(data_root);
+    let path = marker(raft);
     if is_copy
         && let Err(err) =
             std::fs::File::create(&path).and_then(|_| crate::files::sync_parent(&path))
@@ -54,11 +54,11 @@ pub(crate) fn note_copy(data_root: &Path, identity: &Identity) -> bool {
 }
 
 /// Forgets a copy that other managers have brought up to date.
-pub(crate) fn forget_copy(data_root: &Path) {
+pub(crate) fn forget_copy(raft: &Path) {
     // It is usually not there.
-    let _ = std::fs::remove_file(marker(data_root));
+    let _ = std::fs::remove_file(marker(raft));
 }
 
-pub(crate) fn is_copy(data_root: &Path) -> io::Result<bool> {
-    marker(data_root).try_exists()
+pub(crate) fn is_copy(raft: &Path) -> io::Result<bool> {
+    marker(raft).try_exists()
 }

@@ -188,7 +188,7 @@ impl Manager {
                 identity::DIRECTORY
             )));
         };
-        let is_copy = restored::note_copy(root, &identity);
+        let is_copy = restored::note_copy(&directory, &identity);
         let (manager, started) =
             Self::start(&config, &identity, raft_id, Start::Existing, Vec::new())
                 .await
@@ -204,7 +204,7 @@ impl Manager {
             return Err(Error::unavailable(reason));
         }
         if !is_copy && manager.store().managers().count() > 1 {
-            restored::forget_copy(root);
+            restored::forget_copy(&directory);
         }
         Ok(Some(manager))
     }

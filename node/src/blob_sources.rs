@@ -315,6 +315,11 @@ impl Peers for PeerImages {
         None
     }
 
+    async fn named_at(&self, node: NodeId, name: &str) -> Option<PeerName> {
+        let source = self.known().into_iter().find(|it| it.node == Some(node))?;
+        Some(self.query_name(source, name).await?.1)
+    }
+
     /// Asks all managers for existing code at once, then one after the other to compile the module.
     async fn code(&self, request: &CodeRequest, look: bool) -> io::Result<CodeAnswer> {
         let managers = compilers(&request.module, self.known());

@@ -21,7 +21,7 @@ use crate::volumes::Volumes;
 use crate::wasm::Wasm;
 use async_trait::async_trait;
 use deferred::DeferredController;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
@@ -36,7 +36,7 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::shim::{HandoverOutcome, RUNTIME_NAME, canonical_runtime};
 use wsw_api::spec::MountKind;
 use wsw_api::usage::ServedCount;
-use wsw_api::{ServiceId, TaskId, labels};
+use wsw_api::{Owner, ServiceId, TaskId, labels};
 use wsw_archive::files;
 use wsw_images::{Images, runnable};
 use wsw_shim_common::binary::Binary;
@@ -160,8 +160,15 @@ impl Runtime {
     /// Fetches the images of the tasks that will follow a volume to this node, and unpacks or compiles
     /// them, so that the tasks do not wait for that.
     pub async fn fetch_images(&self, volume: &str) -> Result<()> {
-        for image in self.volumes.images(volume) {
-            let image = task_image::by_name(&self.images, &image.name, image.auth).await?;
+        for wanted in self.volumes.images(volume) {
+            let found = task_image::by_name(&self.images, &wanted.name, wanted.auth).await;
+            let image = match (found, self.volumes.home(volume).zip(wanted.from_home)) {
+                (Err(error), Some((home, service))) => {
+                    let pinned = self.images.pin_from_home(home, service, &wanted.name);
+                    Box::pin(pinned).await.ok_or(error)?
+                }
+                (found, _) => found?,
+            };
             // A task tries again.
             if let Err(error) = Box::pin(task_image::prepare(&self.images, &image)).await {
                 tracing::warn!(volume, %error, "cannot prepare an image for the volume's tasks");
@@ -241,6 +248,18 @@ impl Runtime {
     pub fn images_in_use(&self) -> Vec<(String, TaskId)> {
         let containers = self.containers.iter().flat_map(|all| all.images_in_use());
         containers.chain(self.wasm.image_uses.list()).collect()
+    }
+
+    /// Digests of the images that adopted tasks run, by their services.
+    fn images_of_services(&self, adopted: &[AdoptedTask]) -> BTreeSet<(ServiceId, String)> {
+        let running = self.images_in_use().into_iter();
+        let running: BTreeMap<TaskId, String> =
+            running.map(|(digest, task)| (task, digest)).collect();
+        let used = adopted.iter().filter_map(|it| match it.owner {
+            Owner::Service(service) => Some((service, running.get(&it.task)?.clone())),
+            Owner::Standalone => None,
+        });
+        used.collect()
     }
 
     /// Counts of the connections to those services that have containers here. Wasm tasks have their
@@ -471,6 +490,9 @@ impl Executor for Runtime {
             Err(_) => Vec::new(),
         };
         all.extend(self.wasm.adopt(exited).await);
+        for (service, digest) in self.images_of_services(&all) {
+            self.images.pin_running(service, &digest).await;
+        }
         // Only now all users of volumes are known.
         self.volumes.settle();
         let known = all.iter().map(|adopted| adopted.task).collect();

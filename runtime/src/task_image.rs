@@ -16,7 +16,11 @@ pub(crate) async fn find_or_pull(images: &Images, request: &TaskRequest) -> Resu
     if let Some(standalone) = &request.standalone {
         return images.of_standalone(&standalone.image);
     }
-    by_name(images, &request.spec.container.image, request.auth.clone()).await
+    let name = &request.spec.container.image;
+    match images.pinned(request.service, name) {
+        Some(image) if images.of_task(name).is_err() => Ok(image),
+        _ => by_name(images, name, request.auth.clone()).await,
+    }
 }
 
 /// Returns an image that a service names.

@@ -56,7 +56,6 @@ pub mod standbys;
 pub mod store;
 pub mod strays;
 mod subnets;
-pub mod suspensions;
 pub mod trust;
 pub mod volumes;
 

@@ -361,7 +361,12 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
 }
 
 /// Images of the services that have a task to run on a volume; with `all`, also of those that have none now.
-pub(crate) fn images(view: &Store, volume: &str, all: bool) -> Vec<WantedImage> {
+pub(crate) fn images(
+    view: &Store,
+    volume: &str,
+    all: bool,
+    is_confined: fn(&Store, &ServiceSpec) -> bool,
+) -> Vec<WantedImage> {
     let wanted = view.volume_users(volume).into_iter().filter_map(|id| {
         let service = view.service(&id).filter(|it| !it.pending_delete)?;
         let mounted = Mounted::of_service(view, service)?;
@@ -372,6 +377,7 @@ pub(crate) fn images(view: &Store, volume: &str, all: bool) -> Vec<WantedImage> 
             .then(|| WantedImage {
                 name: mounted.template.spec.container.image.clone(),
                 auth: auth.and_then(|row| row.current),
+                from_home: is_confined(view, &service.spec).then_some(id),
             })
     });
     wanted.collect()

@@ -14,11 +14,11 @@
 //! | build contexts, results and exports of builds | users, build steps | `Root` |
 //! | checkouts of sources | whoever can push | git's own checks write them, as the daemon's user; a confined process reads them, and `Root` for builds |
 //! | logs, exit reports, compiled code, `/etc/hostname` | shims, the compiler, tasks | no link, no pipe, a limit, as in [`read_bounded`](crate::files::read_bounded) |
-//! | names of images, digests of compiled code | other nodes | managers only |
+//! | names of images, digests of compiled code | other nodes | managers only; a volume's home for that volume's confined service |
 //! | statuses, reports about volumes | workers | only for that worker's tasks and claims (`planner`) |
 //!
 //! `volume.json` is always written by the node itself. Owners, set-user-ID bits, devices and extended attributes
-//! are kept, because a container can make them too: only root passes `volumes/`, control groups and `nodev` close
+//! are kept, because a container can make them too: only root passes `volumes/`, cgroups and `nodev` close
 //! the devices, and the node opens nothing but directories and regular files.
 
 use crate::path;

@@ -276,6 +276,11 @@ impl Volumes {
         self.lock().images.get(name).cloned().unwrap_or_default()
     }
 
+    /// Node that a volume's claim names.
+    pub(crate) fn home(&self, name: &str) -> Option<NodeId> {
+        Some(self.lock().claims.any(name)?.node)
+    }
+
     /// Receives a volume from its home. `prepare` gets its name, and runs while the tasks do. Blocking.
     pub fn receive(
         &self,

@@ -28,6 +28,20 @@ pub(super) enum Ask {
     Refused(String),
 }
 
+/// True if the tasks of a service get nothing of their nodes: no privilege, path, metadata service, or namespace of
+/// another service.
+pub(crate) fn is_confined(view: &Store, spec: &ServiceSpec) -> bool {
+    Asks::of(view, spec).all.iter().all(|(_, ask)| match ask {
+        Ask::Grant(grant) => !matches!(
+            grant,
+            Grant::Privileged | Grant::Bind { .. } | Grant::Metadata
+        ),
+        Ask::Use(name) => name.kind != Kind::Service,
+        Ask::Image(_) | Ask::Backups(_) => true,
+        Ask::Refused(_) => false,
+    })
+}
+
 /// The asks of one service, each with its field. Routes and DNS names are in `hosts`.
 pub(super) struct Asks<'a> {
     pub view: &'a Store,

@@ -27,6 +27,7 @@ mod owners;
 mod tests;
 mod users;
 
+pub(crate) use asks::is_confined;
 pub use conceal::conceal;
 pub use hosts::has_whole_host;
 pub(crate) use memory::Budgets;

@@ -24,6 +24,7 @@ mod scale;
 mod service;
 pub(crate) mod service_volumes;
 mod sources;
+pub mod suspensions;
 mod swarm_backups;
 mod validate;
 mod volume;
@@ -40,7 +41,6 @@ use wsw_api::time::Time;
 pub use cluster::check as check_cluster;
 pub(crate) use delivery::check_tag;
 pub use node::check_demotion;
-pub(crate) use sources::pause_source;
 pub use sources::secret_of_source;
 pub use volume::{check_promotion, find as find_claim};
 
@@ -165,7 +165,7 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         }
         Write::RemoveGrants { stack } => access::remove_grants(view, stack),
         Write::TakeNames { stack, names } => access::take_names(view, stack, names),
-        Write::Confirm { names } => crate::suspensions::confirm(view, names),
+        Write::Confirm { names } => suspensions::confirm(view, names),
         Write::SetAccess(new) => access::set_access(view, new),
         Write::PromoteService { id } => delivery::promote(view, id, now),
         Write::Source { stack, write } => sources::handle(view, stack, write, now, mint),

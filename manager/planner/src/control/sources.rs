@@ -107,7 +107,7 @@ pub(super) fn handle(
 }
 
 /// Pauses a source for a restore, or resumes it.
-pub(crate) fn pause_source(view: &Store, source: &Source, is_paused: bool) -> Change {
+pub(super) fn pause_source(view: &Store, source: &Source, is_paused: bool) -> Change {
     let mut new = Source {
         is_paused,
         version: source.version + 1,

@@ -258,7 +258,12 @@ impl AssignmentSet {
                     let images = (is_standby || is_target).then(|| {
                         (
                             name.clone(),
-                            crate::volumes::images(view, &name, is_standby),
+                            crate::volumes::images(
+                                view,
+                                &name,
+                                is_standby,
+                                crate::access::is_confined,
+                            ),
                         )
                     });
                     let secret = (claim.repository_of(node))

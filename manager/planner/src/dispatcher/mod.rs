@@ -235,7 +235,9 @@ impl Sessions {
                 let until = now.after(self.patience(view).max(SUSPENDED_GRACE_PERIOD));
                 self.deadlines.set(node, until, Reason::NewLeader);
             }
-            return Err(Error::forbidden(crate::suspensions::NODE_IS_SUSPENDED));
+            return Err(Error::forbidden(
+                crate::control::suspensions::NODE_IS_SUSPENDED,
+            ));
         }
         let session = SessionId::from_bytes(mint());
         self.quiet_until = Time(0);

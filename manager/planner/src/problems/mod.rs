@@ -205,7 +205,7 @@ impl FromIterator<Problem> for Problems {
 
 /// What a restore has left for an administrator to do.
 fn suspended(view: &Store) -> Option<Problem> {
-    let (reason, advice, fix) = match crate::suspensions::list(view).len() {
+    let (reason, advice, fix) = match crate::control::suspensions::list(view).len() {
         0 if !view.cluster()?.suspended.has_old_unlock_key => return None,
         0 => (
             "it has the unlock key of the backup, which may have been replaced since".to_owned(),

@@ -6,7 +6,7 @@ use crate::rule::Object;
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_engine_types::swarm::{ConfirmRequest, Suspended, SuspendedList};
-use wsw_planner::suspensions;
+use wsw_planner::control::suspensions;
 
 /// `GET /wsw/swarm/suspended`.
 pub async fn list(call: Call) -> Answer {

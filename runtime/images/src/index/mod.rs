@@ -7,7 +7,7 @@
 pub(crate) mod held;
 mod journal;
 mod lists;
-mod origins;
+pub(crate) mod origins;
 mod provenance;
 mod removal;
 

@@ -3,7 +3,29 @@
 use super::Index;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use wsw_api::ServiceId;
 use wsw_api::runtime::{Error, Result};
+
+/// Registry in the names of pins. No such host can exist.
+const PINS: &str = "worker.invalid";
+/// Beginning of what replaces a name that an earlier version has taken from a worker.
+pub(crate) const UNPINNED: &str = "worker.invalid/earlier:";
+
+/// Stands for a full name in a tag, which could not have all its characters.
+fn hash(name: &str) -> String {
+    let digest = crate::blobs::digest_of(name.as_bytes());
+    format!("{:.32}", digest.trim_start_matches("sha256:"))
+}
+
+/// Returns the tag that says what a full name means for one service.
+pub(crate) fn pin(service: ServiceId, name: &str) -> String {
+    format!("{PINS}/{service}:{}", hash(name))
+}
+
+/// The same for the name that a tag with [`UNPINNED`] has replaced.
+pub(crate) fn pin_of_earlier(service: ServiceId, tag: &str) -> String {
+    format!("{PINS}/{service}:{}", tag.trim_start_matches(UNPINNED))
+}
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Origin {
@@ -33,7 +55,7 @@ impl Index {
         Some(self.images.get(digest)?.origin.as_ref()?.node.clone())
     }
 
-    /// Removes the names that came from workers. The images stay.
+    /// Replaces the names that came from workers by tags that no service has.
     pub(crate) fn forget_names_of_workers(&mut self) {
         let images = self.images.iter();
         let marked = images.filter(|(_, it)| {
@@ -51,10 +73,12 @@ impl Index {
                     tracing::warn!(
                         name,
                         digest,
-                        "removing the name of an image, which came from a worker"
+                        "replacing the name of an image, which came from a worker"
                     );
                     self.names.remove(&name);
                     self.name_list(&name, None);
+                    self.names
+                        .insert(format!("{UNPINNED}{}", hash(&name)), digest.clone());
                 }
             }
         }
@@ -83,7 +107,13 @@ mod tests {
         index.forget_names_of_workers();
         assert_eq!(
             ["theirs:1", "own:1"].map(|name| index.content(name).ok()),
-            [None, Some(digest)]
+            [None, Some(digest.clone())]
+        );
+        let (tags, service) = (index.tags(&digest), ServiceId::default());
+        let earlier = tags.iter().find(|it| it.starts_with(UNPINNED)).unwrap();
+        assert_eq!(
+            pin_of_earlier(service, earlier),
+            pin(service, &theirs.tagged())
         );
     }
 }

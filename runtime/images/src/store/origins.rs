@@ -3,12 +3,18 @@
 //! Invariant: only a manager's name counts on another node. A worker could give any name to any program, which
 //! would then get the secrets, mounts and privileges of whatever runs that name. Its images are found by their
 //! digests. `wsw_archive::untrusted` has the same rule for files.
+//!
+//! A *pin* is the one exception. It lets one service on this node go on with the image that it has run: on the home of
+//! its volume, or here before an upgrade. It is a tag that no registry can have, so it outlasts the daemon.
 
 use super::Images;
 use super::peers::Peers;
 use super::pull::shown;
+use crate::index::origins::{UNPINNED, pin, pin_of_earlier};
 use wsw_api::access::Provenance;
+use wsw_api::image::Image;
 use wsw_api::reference::Reference;
+use wsw_api::{NodeId, ServiceId};
 
 /// Nodes whose image is taken by its name when the registry fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,6 +68,56 @@ pub(super) async fn resolve(peers: &dyn Peers, name: &Reference) -> Result<PeerN
 }
 
 impl Images {
+    /// Returns the image that a name without a digest is pinned to for a service.
+    pub fn pinned(&self, service: ServiceId, name: &str) -> Option<Image> {
+        let name = Reference::parse(name)
+            .ok()
+            .filter(|it| it.digest.is_none())?;
+        self.find(&pin(service, &name.tagged())).ok()
+    }
+
+    /// Pins a name for a service to the image that the home of its volume runs. Without an answer, an earlier pin
+    /// stays.
+    pub async fn pin_from_home(
+        &self,
+        home: NodeId,
+        service: ServiceId,
+        name: &str,
+    ) -> Option<Image> {
+        let copied = async {
+            let parsed = Reference::parse(name)
+                .ok()
+                .filter(|it| it.digest.is_none())?;
+            let (peers, full) = (self.peers()?, parsed.tagged());
+            let pin = pin(service, &full);
+            let named = match peers.named_at(home, &full).await {
+                None => peers.named_at(home, &pin).await,
+                named => named,
+            };
+            let named = named.filter(|it| wsw_api::reference::is_digest(&it.digest))?;
+            let digest = Box::pin(self.copy_from(home, &named.digest)).await.ok()?;
+            self.set_pin(&digest, &pin).await;
+            Some(())
+        };
+        copied.await;
+        self.pinned(service, name)
+    }
+
+    /// Pins the names that an earlier version has taken from workers for a service that runs the image.
+    pub async fn pin_running(&self, service: ServiceId, digest: &str) {
+        let tags = self.find(digest).map(|it| it.tags).unwrap_or_default();
+        for tag in tags.iter().filter(|it| it.starts_with(UNPINNED)) {
+            self.set_pin(digest, &pin_of_earlier(service, tag)).await;
+        }
+    }
+
+    async fn set_pin(&self, digest: &str, pin: &str) {
+        let is_set = self.find(pin).is_ok_and(|it| it.digest == digest);
+        if !is_set && let Err(error) = self.tag(digest, pin).await {
+            tracing::warn!(digest, %error, "cannot pin the image of a service");
+        }
+    }
+
     /// Returns the node from which the image of a task was copied.
     pub fn copied_from(&self, reference: &str) -> Option<String> {
         let index = self.snapshot();

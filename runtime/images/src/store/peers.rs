@@ -63,6 +63,11 @@ pub trait Peers: Send + Sync + 'static {
     /// Returns the image that other nodes have under a full name with tag.
     async fn named(&self, name: &str) -> Option<PeerName>;
 
+    /// The same for one node.
+    async fn named_at(&self, _node: NodeId, _name: &str) -> Option<PeerName> {
+        None
+    }
+
     /// Requests the compiled code of a module from the managers, which are trusted to make it. With
     /// `look` none of them compiles it for this request.
     async fn code(&self, request: &CodeRequest, look: bool) -> io::Result<CodeAnswer>;

@@ -50,10 +50,9 @@ impl Counter {
         );
         let program = match workload {
             Workload::Container => {
-                let [_, redis, _] = program_images(manager.directory());
-                manager
-                    .line(&format!("load -q -i {}", redis.display()))
-                    .ok();
+                let [_, redis, _] = program_images(home.directory());
+                // Only the home has it, so the standby needs a pin.
+                home.line(&format!("load -q -i {}", redis.display())).ok();
                 format!(
                     "-p {PORT}:6379 --mount source=data,target=/data shop/redis redis-server --protected-mode no --dir /data --appendonly yes --appendfsync always"
                 )

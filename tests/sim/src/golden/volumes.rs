@@ -136,6 +136,7 @@ fn strays() -> Vec<Form> {
     let image = WantedImage {
         name: "db:1".into(),
         auth: None,
+        from_home: None,
     };
     let assignments = Assignments {
         volume_images: vec![("data".into(), vec![image])],

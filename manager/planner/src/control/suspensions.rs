@@ -13,8 +13,9 @@
 //! Invariant: a suspension stops no task.
 //! Never: replaces the root. Its key is in the backup, and a rotation would wait for the lost nodes.
 
+use super::Decision;
+use super::sources::pause_source;
 use crate::Store;
-use crate::control::{Decision, pause_source};
 use std::collections::BTreeMap;
 use wsw_api::access::User;
 use wsw_api::entry::{Change, Guard, Outcome};
@@ -186,7 +187,7 @@ pub fn list(view: &Store) -> Vec<Suspended> {
 }
 
 /// Ends the suspensions with these names. An unknown name changes nothing.
-pub(crate) fn confirm(view: &Store, names: &[String]) -> Result<Decision> {
+pub(super) fn confirm(view: &Store, names: &[String]) -> Result<Decision> {
     const PATTERNS: [&str; 4] = ["*", "node:*", "stack:*", "user:*"];
     view.require(Feature::Suspensions)?;
     let old = view
