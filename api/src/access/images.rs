@@ -4,7 +4,7 @@
 //! There are two steps. [`ImageRules::missing`] judges the name. A name and a digest are only what a user has
 //! written, so [`ImageRules::accepts`] then judges the image that they stand for.
 
-use super::{Grant, Kind, Name, nearest_stack};
+use super::{Grant, Kind, Name, identity, nearest_stack};
 use crate::reference::{Parts, familiar, is_digest, is_hex};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,9 @@ pub struct ImageRules {
     pub stacks: Vec<String>,
     /// Sources of other images; empty for any.
     pub registries: Vec<String>,
+    /// Tells the stack from earlier ones with its name; 0 for the first.
+    #[serde(default)]
+    pub generation: u64,
 }
 
 /// Limits of a user's build.
@@ -35,9 +38,6 @@ pub struct BuildRules {
     /// Limit of the memory of a step.
     #[serde(default)]
     pub memory_bytes: Option<u64>,
-    /// Tells the stack from earlier ones with its name; 0 for the first.
-    #[serde(default)]
-    pub generation: u64,
 }
 
 /// How an image has come to a node.
@@ -62,6 +62,11 @@ impl Name {
 }
 
 impl ImageRules {
+    /// Returns the [`identity`] of the stack.
+    pub fn owner(&self) -> String {
+        identity(&self.stack, self.generation)
+    }
+
     /// True if the stack owns or shares the repository of an image.
     pub fn is_granted(&self, reference: &str) -> bool {
         let name = Name::of_image(reference);
@@ -124,6 +129,7 @@ mod tests {
             foreign: vec![Name::new(Kind::Image, "example.com/blog/*")],
             stacks: vec!["blog".into(), "shop".into(), "shop-x".into()],
             registries: registries.iter().map(|&source| source.into()).collect(),
+            generation: 0,
         }
     }
 

@@ -46,3 +46,12 @@ pub struct Access {
 pub fn stack_of(labels: &Labels) -> Option<&str> {
     labels.get(STACK).map(String::as_str)
 }
+
+/// Returns what stands for a stack outside the state: in caches, images and snapshots. A later stack with the same
+/// name has another generation.
+pub fn identity(stack: &str, generation: u64) -> String {
+    match generation {
+        0 => format!("stack {stack}"),
+        _ => format!("stack {stack} ({generation})"),
+    }
+}

@@ -32,6 +32,9 @@ pub struct Snapshot {
     /// Hexadecimal digits.
     pub id: String,
     pub at: Time,
+    /// Its tag: the [identity](crate::access::identity) of the stack that it was made for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// Backups of one volume. Times are those of the leader's wall clock.
@@ -76,6 +79,9 @@ pub struct Backup {
     pub pause: Nanos,
     /// Bytes that restic has read.
     pub sent: u64,
+    /// Tag of its snapshot. It removes only older ones with the same.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// Report of the home.
@@ -113,8 +119,8 @@ impl Backups {
                 self.running = Some(running);
             }
             BackupProgress::Done { snapshot, warning } => {
-                let id = cut(snapshot);
-                self.last = Some((running.repository, Snapshot { id, at }));
+                let (id, owner) = (cut(snapshot), running.owner);
+                self.last = Some((running.repository, Snapshot { id, at, owner }));
                 self.warning = warning.as_deref().map(cut);
                 (self.failure, self.is_overdue) = (None, false);
             }

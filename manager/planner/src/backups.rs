@@ -18,35 +18,7 @@ use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::settings::{self, BackupSettings};
 use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
 
-/// Label of a swarm that was restored as a copy: the place of the original's repositories.
-pub(crate) const COPY_OF: &str = "wsw.backup.copy-of";
-
-/// What users below `admin` see as the place of the swarm's backups. It has the form of a place.
-pub(crate) const HIDDEN_PLACE: &str = "/(swarm)";
-
-/// Returns the place of the swarm's backups, and for a copy that of its original.
-pub(crate) fn places(view: &Store) -> impl Iterator<Item = &str> {
-    let original = (view.cluster()).and_then(|it| it.spec.annotations.labels.get(COPY_OF));
-    (view.backup_settings().to.into_iter()).chain(original.map(String::as_str))
-}
-
-/// Replaces a place in a text. restic quotes it without its kind, too.
-pub(crate) fn without_place(text: &str, place: &str) -> String {
-    let place = place.trim_end_matches('/');
-    let bare = place.split_once(':').filter(|_| !place.starts_with('/'));
-    let forms = [place].into_iter().chain(bare.map(|(_, rest)| rest));
-    let hide = |text: String, form: &str| {
-        let mut pieces = text.split(form);
-        let mut shown = pieces.next().unwrap_or_default().to_owned();
-        for rest in pieces {
-            // `/backup` is not `/backups`.
-            let is_longer = rest.starts_with(char::is_alphanumeric) && !form.ends_with(':');
-            shown.extend([if is_longer { form } else { HIDDEN_PLACE }, rest]);
-        }
-        shown
-    };
-    (forms.filter(|it| !it.is_empty())).fold(text.to_owned(), hide)
-}
+pub(crate) use crate::store::places::COPY_OF;
 
 /// Returns the paths in which services keep data. No backup has them.
 pub fn unsaved_paths(view: &Store) -> BTreeSet<String> {

@@ -142,7 +142,7 @@ async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
     let warning = match missing.first_key_value() {
         // Earlier snapshots may have it, so they stay.
         Some((image, why)) => Some(format!("the new one lacks the image {image}: {why}")),
-        None => restic.forget(&backup.keep).await.err(),
+        None => restic.forget(&backup.keep, None).await.err(),
     };
     let warning = warning.as_deref().map(cut);
     Ok(BackupProgress::Done { snapshot, warning })

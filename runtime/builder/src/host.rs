@@ -126,7 +126,7 @@ pub struct FinishedImage {
     pub config: Value,
     pub layers: Vec<Layer>,
     pub names: Vec<String>,
-    /// The stack whose user has built it.
+    /// Identity of the stack whose user has built it.
     pub stack: Option<String>,
 }
 

@@ -19,14 +19,27 @@ const NAME: &str = "metadata";
 const GROUP: u32 = 0x7773_776d;
 
 impl Network {
+    /// Takes over the rule for the blocked containers of an earlier daemon process. Blocking.
+    pub(crate) fn adopt_metadata_block(&self) {
+        let links = Socket::open().and_then(|host| host.links());
+        let has_any = links.is_ok_and(|all| all.iter().any(|link| link.group == GROUP));
+        if has_any && let Err(error) = self.keep_bridge_rule() {
+            tracing::warn!(%error, "cannot block the metadata service on the bridge");
+        }
+    }
+
+    fn keep_bridge_rule(&self) -> io::Result<()> {
+        let script = on_bridge(&self.firewall().table(NAME));
+        self.firewall().keep(NAME, script).map_err(io::Error::other)
+    }
+
     /// Blocks a container on the default bridge, before it starts. Blocking.
     pub fn block_metadata(&self, task: TaskId) -> Result<()> {
         let block = || {
             let write = || program::nft(&inside()).map_err(io::Error::other);
             namespace::enter(&self.namespace(task), write)?;
             Socket::open()?.set_group(&default_veth(task), GROUP)?;
-            let script = on_bridge(&self.firewall().table(NAME));
-            self.firewall().keep(NAME, script).map_err(io::Error::other)
+            self.keep_bridge_rule()
         };
         block().map_err(|e| {
             failed(

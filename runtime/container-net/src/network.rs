@@ -151,6 +151,9 @@ impl Network {
             }
         }
         self.bridge.sweep(keeps);
+        if !keeps.is_empty() {
+            self.adopt_metadata_block();
+        }
     }
 
     /// Removes the network before the daemon exits, if no container uses it, and the firewall rules

@@ -195,9 +195,14 @@ impl Volumes {
             let upload = async {
                 let sent = |bytes| self.report_backup(name, backup, BackupProgress::Sending(bytes));
                 let snapshot = restic
-                    .back_up(shadow.path(), disk::DATA, None, sent)
+                    .back_up(shadow.path(), disk::DATA, backup.owner.as_deref(), sent)
                     .await?;
-                let warning = restic.forget(&backup.keep).await.err().as_deref().map(cut);
+                let warning = restic
+                    .forget(&backup.keep, backup.owner.as_deref())
+                    .await
+                    .err()
+                    .as_deref()
+                    .map(cut);
                 Ok(BackupProgress::Done { snapshot, warning })
             };
             match self

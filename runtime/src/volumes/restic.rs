@@ -132,12 +132,14 @@ impl Restic {
         }
     }
 
-    /// Removes the snapshots that these options do not keep, whichever node has made them.
-    pub async fn forget(&self, keep: &[String]) -> Result<(), String> {
+    /// Removes the snapshots that these options do not keep, whichever node has made them. With a tag, all
+    /// others stay.
+    pub async fn forget(&self, keep: &[String], tag: Option<&str>) -> Result<(), String> {
         if keep.is_empty() {
             return Ok(());
         }
         let mut arguments = vec!["forget", "--prune", "--group-by=tags"];
+        arguments.extend(tag.into_iter().flat_map(|tag| ["--tag", tag]));
         arguments.extend(keep.iter().map(String::as_str));
         self.run(&arguments, None, |_| ()).await
     }
@@ -145,7 +147,11 @@ impl Restic {
     /// Lists the snapshots, the oldest first.
     pub(super) async fn snapshots(&self) -> Result<Vec<Snapshot>, String> {
         let all = self.tagged_snapshots().await?.into_iter();
-        Ok(all.map(|(snapshot, _)| snapshot).collect())
+        let owned = |(snapshot, tags): (Snapshot, Vec<String>)| Snapshot {
+            owner: tags.into_iter().next(),
+            ..snapshot
+        };
+        Ok(all.map(owned).collect())
     }
 
     /// The same with the tags of each.
@@ -157,7 +163,8 @@ impl Restic {
         let snapshot = |Listed { id, time, tags }| {
             let at = OffsetDateTime::parse(&time, &Rfc3339).ok()?;
             let at = Time(at.unix_timestamp_nanos().try_into().ok()?);
-            Some((Snapshot { id, at }, tags.unwrap_or_default()))
+            let owner = None;
+            Some((Snapshot { id, at, owner }, tags.unwrap_or_default()))
         };
         let snapshots: Option<Vec<_>> =
             listed.and_then(|all| all.into_iter().map(snapshot).collect());

@@ -1,8 +1,9 @@
 //! Removes the names of other stacks from a message for a user. Ports, routes and data are contested in the
 //! whole swarm, so decisions and nodes mention services that the user must not learn of.
 
+use crate::Store;
 use crate::gateway::Routing;
-use crate::{Store, backups};
+use crate::store::places;
 use std::cell::LazyCell;
 use wsw_api::access::{User, stack_of};
 use wsw_api::object::Service;
@@ -45,5 +46,5 @@ pub fn conceal(view: &Store, user: &User, text: &str) -> String {
             word
         };
     }
-    backups::places(view).fold(shown, |text, place| backups::without_place(&text, place))
+    places::all(view).fold(shown, |text, place| places::without_place(&text, place))
 }

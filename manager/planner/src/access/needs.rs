@@ -71,7 +71,7 @@ fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
                 }
                 Ask::Use(name) => {
                     if name.kind == Kind::Volume && others.has_remains(&name) {
-                        field.push_str(", which gets the backups of a deleted volume");
+                        field.push_str(", whose name the backups of a deleted volume have");
                     }
                     Some(others.grant_for(&name))
                 }

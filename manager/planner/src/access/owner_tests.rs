@@ -1,7 +1,7 @@
 //! A name that is used again, or shared, gives nothing that belongs to its owner.
 
 use super::tests::{create, grant, service, user, world};
-use super::{build_rules, check_free, conceal, image_rules};
+use super::{build_rules, check_free, conceal, has_snapshot, image_rules, snapshot_owner};
 use crate::fixture::{World, node_id};
 use crate::volumes::Mounted;
 use crate::{Store, backups};
@@ -25,8 +25,9 @@ fn claim(world: &mut World, name: &str, has_backup: bool) {
     let (id, state) = (VolumeId::default(), ClaimState::Confirmed);
     let mut claim = VolumeClaim::new(name.into(), id, node_id(1), state);
     let (url, secret) = (backups::url(PLACE, name), "keys".into());
-    let (id, at) = ("0123abcd".into(), Time(1));
-    claim.backups.last = has_backup.then_some((Repository { url, secret }, Snapshot { id, at }));
+    let (id, at, owner) = ("0123abcd".into(), Time(1), None);
+    claim.backups.last =
+        has_backup.then_some((Repository { url, secret }, Snapshot { id, at, owner }));
     world.apply(vec![Change::PutVolumeClaim(Arc::new(claim))]);
 }
 
@@ -71,7 +72,7 @@ fn a_stack_that_is_made_again_inherits_nothing() {
     let mut world = world();
     let owned = [("own", "volume:blog_db.*"), ("own", "image:blog-web")];
     grant(&mut world, "blog", &owned);
-    let first = build_rules(&world.store, "blog", false).generation;
+    let first = build_rules(&world.store, "blog", false).images.generation;
     let stack = "blog".into();
     world.write(Write::RemoveGrants { stack }).unwrap();
     grant(&mut world, "blog", &[]);
@@ -84,7 +85,10 @@ fn a_stack_that_is_made_again_inherits_nothing() {
                 .is_some()
         );
     }
-    assert_ne!(build_rules(&world.store, "blog", false).generation, first);
+    assert_ne!(
+        build_rules(&world.store, "blog", false).images.generation,
+        first
+    );
 }
 
 #[test]
@@ -94,8 +98,29 @@ fn the_images_of_a_removed_stack_do_not_fall_to_a_shorter_name() {
     spec.task.container.image = "shop-x-web".into();
     let id = world.create(spec);
     world.write(Write::RemoveService { id }).unwrap();
-    let lacks = |stack| image_rules(&world.store, stack).missing("shop-x-web");
-    assert!(lacks("shop").is_some() && lacks("shop-x").is_none());
+    let lacks = |world: &World, stack| image_rules(&world.store, stack).missing("shop-x-web");
+    assert!(lacks(&world, "shop").is_some());
+    grant(&mut world, "shop-x", &[]);
+    assert_eq!(lacks(&world, "shop-x"), None);
+}
+
+#[test]
+fn a_stack_has_only_the_snapshots_that_were_made_for_it() {
+    let mut world = world();
+    grant(&mut world, "shop", &[("own", "volume:shop_e*")]);
+    let snapshot = |owner: Option<&str>| Snapshot {
+        id: "0123abcd".into(),
+        at: Time(1),
+        owner: owner.map(Into::into),
+    };
+    let tag = snapshot_owner(&world.store, "shop_eu_rows");
+    let has = |world: &World, owner| has_snapshot(&world.store, "shop_eu_rows", &snapshot(owner));
+    assert!(has(&world, tag.as_deref()));
+    assert!(!has(&world, None) && !has(&world, Some("stack blog")));
+    // A volume that was backed up before snapshots had owners goes on with those.
+    claim(&mut world, "shop_eu_rows", true);
+    assert_eq!(snapshot_owner(&world.store, "shop_eu_rows"), None);
+    assert!(has(&world, None) && !has(&world, Some("stack blog")));
 }
 
 #[test]

@@ -12,7 +12,8 @@
 //! | release, source | the stack that it is stored under | `users` |
 //! | store, volume, its old copies and its standby | the table of owners | `names`, `users`, `store/restricted.rs` |
 //! | a volume's backups, standby, failover and moves | the same: only its owner's labels count | [`borrowed`], [`steers`] |
-//! | snapshots of a deleted volume | its owner, its remains, or else the repository | `names`, `dockerapi`'s `ownership` |
+//! | name of a deleted volume | its owner, its remains, or else the repository | `names`, `dockerapi`'s `ownership` |
+//! | snapshot | its tag | [`snapshot_owner`] for pruning, [`has_snapshot`] for lists and restores |
 //! | name of an image | the table of owners, or its remains | [`image_rules`] |
 //! | the image behind a tag, digest or ID | who built it, how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
 //! | cache of builds | the stack and its generation | [`build_rules`] |
@@ -20,9 +21,12 @@
 use super::asks::Asks;
 use crate::Store;
 use std::collections::BTreeSet;
-use wsw_api::access::{BuildRules, Grant, ImageRules, Kind, Name, stack_of};
+use wsw_api::access::{BuildRules, Grant, ImageRules, Kind, Name, identity, stack_of};
+use wsw_api::feature::Feature;
 use wsw_api::host_labels;
+use wsw_api::labels::ONE_OFF;
 use wsw_api::spec::{Mount, ServiceSpec};
+use wsw_api::volume::Snapshot;
 use wsw_api::volume::settings::{StandbySettings, moves_on_drain};
 
 /// True if a stack with grants uses a volume or service that is another's.
@@ -80,15 +84,44 @@ pub(crate) fn steers(view: &Store, spec: &ServiceSpec) -> bool {
     })
 }
 
-/// Returns the images that a stack has been given: those of its services and releases.
-pub fn images_of(view: &Store, stack: &str) -> BTreeSet<String> {
-    let services = view.services_of(stack);
-    let specs = services.flat_map(|it| it.previous_spec.iter().chain([&it.spec]));
-    let parts = view.releases_of(stack).flat_map(|it| it.parts.values());
-    let specs = specs.chain(parts.filter_map(|it| it.spec.as_ref()));
+/// Returns the images that a service has been given, now or in a release. A one-off task has those of its
+/// original. No other service gets them from there: their login or share may have been withdrawn.
+pub fn images_of(view: &Store, stack: &str, spec: &ServiceSpec) -> BTreeSet<String> {
+    let name = spec.annotations.name.as_str();
+    let of_stack = |name: &str| {
+        let service = view.service_by_name(name);
+        service.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack))
+    };
+    let own = of_stack(name).into_iter();
+    let original = (spec.task.container.labels.get(ONE_OFF)).and_then(|it| of_stack(it));
+    let parts = view.releases_of(stack).filter_map(|it| it.parts.get(name));
+    let specs = (own.flat_map(|it| it.previous_spec.iter().chain([&it.spec])))
+        .chain(original.map(|it| &it.spec))
+        .chain(parts.filter_map(|it| it.spec.as_ref()));
     specs
         .flat_map(|it| host_labels::images(&it.task.container))
         .collect()
+}
+
+fn identity_of_owner(view: &Store, volume: &str) -> Option<String> {
+    let stack = view.owner(&Name::new(Kind::Volume, volume))?;
+    Some(identity(stack, view.generation(stack)))
+}
+
+/// Returns the owner with which the next snapshot of a volume is tagged. A volume whose snapshots have none goes on
+/// so, since it would lose them otherwise.
+pub(crate) fn snapshot_owner(view: &Store, volume: &str) -> Option<String> {
+    let last = (view.volume_claim(volume)).and_then(|it| it.backups.last.as_ref());
+    let is_tagged = last.is_none_or(|(_, it)| it.owner.is_some());
+    identity_of_owner(view, volume).filter(|_| is_tagged && view.knows(Feature::Owners))
+}
+
+/// True if a snapshot in the repository of a volume belongs to that volume's stack.
+pub fn has_snapshot(view: &Store, volume: &str, snapshot: &Snapshot) -> bool {
+    match &snapshot.owner {
+        Some(_) => snapshot.owner == identity_of_owner(view, volume),
+        None => snapshot_owner(view, volume).is_none(),
+    }
 }
 
 /// Returns the limits of a user's build for a stack.
@@ -99,7 +132,6 @@ pub fn build_rules(view: &Store, stack: &str, is_unattended: bool) -> BuildRules
         is_unattended,
         reaches_metadata: view.is_granted(stack, &Grant::Metadata),
         memory_bytes: view.memory_grant(stack),
-        generation: view.generation(stack),
     }
 }
 
@@ -107,6 +139,7 @@ pub fn build_rules(view: &Store, stack: &str, is_unattended: bool) -> BuildRules
 pub fn image_rules(view: &Store, stack: &str) -> ImageRules {
     let mut rules = ImageRules {
         stack: stack.to_owned(),
+        generation: view.generation(stack),
         stacks: view.stacks().into_iter().map(str::to_owned).collect(),
         ..ImageRules::default()
     };

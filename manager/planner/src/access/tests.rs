@@ -280,3 +280,16 @@ fn the_metadata_service_needs_a_grant() {
     assert_eq!(refusal(&world, "169.254.169.254:80"), "");
     assert!(refusal(&world, "127.0.0.1").ends_with("shop --privileged"));
 }
+
+#[test]
+fn a_node_that_cannot_block_the_metadata_service_gets_no_such_task() {
+    let mut world = world();
+    world.set_node(1, |node| {
+        let description = std::sync::Arc::make_mut(&mut node.description);
+        wsw_api::feature::announce(description, 12);
+    });
+    let [own, free] = ["shop", "old"].map(|stack| world.create(service(stack, "web")));
+    world.settle();
+    assert!(world.show(own).contains("too old"), "{}", world.show(own));
+    assert!(world.show(free).contains("running running"));
+}

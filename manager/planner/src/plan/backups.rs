@@ -5,14 +5,16 @@
 //! one would have. However many backups were missed, one makes up for them.
 
 use super::emit::Piece;
+use super::groups::check_version;
 use super::loops::Input;
 use super::moves::{home_trouble, piece, put};
 use super::work::Work;
 use crate::backups::{self, Configured};
-use crate::{Mint, Store};
+use crate::{Mint, Store, access};
 use std::collections::BTreeMap;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::Change;
+use wsw_api::feature::Feature;
 use wsw_api::id::{JobId, ServiceId};
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::settings::BackupSettings;
@@ -78,14 +80,25 @@ pub(super) fn backup(
         before: settings.before.map(str::to_owned),
         pause: settings.pause,
         sent: 0,
+        owner: None,
     }
+}
+
+/// Gives the backup of a volume its owner. A home of version 0.4.0 would remove the snapshots of any.
+fn owned(view: &Store, claim: &VolumeClaim, mut backup: Backup) -> Backup {
+    backup.owner = access::snapshot_owner(view, &claim.name);
+    if backup.owner.is_some() && check_version(view, &claim.node, Feature::Owners).is_err() {
+        backup.keep.clear();
+    }
+    backup
 }
 
 fn begin(view: &Store, volume: &Configured<'_>, id: JobId, at: Time) -> Result<Backup, String> {
     let repository = volume.repository(view)?;
     backups::secret(view, &repository)?;
     backups::check_writable(view, &volume.claim.name, &repository)?;
-    Ok(backup(id, at, repository, &volume.settings))
+    let backup = backup(id, at, repository, &volume.settings);
+    Ok(owned(view, volume.claim, backup))
 }
 
 /// Begins the backup that a user asks for. One to the volume's own repository includes the other
@@ -121,7 +134,7 @@ pub(crate) fn request(
     settings.keep.clear();
     Ok(vec![start(
         claim,
-        backup(id, at, repository.clone(), &settings),
+        owned(view, claim, backup(id, at, repository.clone(), &settings)),
     )])
 }
 

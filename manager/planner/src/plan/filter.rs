@@ -136,6 +136,8 @@ pub(super) struct Pipeline<'t> {
     /// What a node has to know for the labels and the log driver.
     options: Option<Feature>,
     needs: Vec<Ability>,
+    /// The grants of its stack have limits that version 0.4.0 ignores.
+    blocks_metadata: bool,
 }
 
 impl<'t> Pipeline<'t> {
@@ -163,6 +165,7 @@ impl<'t> Pipeline<'t> {
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
             options: template.spec.feature(),
             needs: demands::needs(view, template),
+            blocks_metadata: view.knows(Feature::Owners) && view.blocks_metadata(&template.service),
         }
     }
 
@@ -177,11 +180,20 @@ impl<'t> Pipeline<'t> {
     pub(super) fn cause(&self, filter: Filter, node: &Node) -> String {
         match filter {
             Filter::Platform => self.no_containers(node).to_owned(),
-            Filter::Abilities => first_lack(node, &self.needs)
+            Filter::Abilities => self
+                .first_lack(node)
                 .map(|(ability, reason)| format!("{}: {reason}", ability.name()))
                 .unwrap_or_default(),
             _ => String::new(),
         }
+    }
+
+    /// An earlier version cannot say what it lacks. Whatever platform a service names, its image may be a container.
+    fn first_lack<'n>(&self, node: &'n Node) -> Option<(Ability, &'n str)> {
+        if self.blocks_metadata && announced(&node.description) < Feature::Owners.level() {
+            return Some((Ability::MetadataBlock, "its version of wsw is too old"));
+        }
+        first_lack(node, &self.needs)
     }
 
     /// Reason why a node does not offer its own platform, if the template needs that one; empty if
@@ -294,7 +306,7 @@ impl<'t> Pipeline<'t> {
             Filter::Propagation => !self.propagates || knows(Feature::BindPropagation),
             Filter::NodeNetworks => !self.has_node_networks || knows(Feature::NodeNetworks),
             Filter::Options => self.options.is_none_or(knows),
-            Filter::Abilities => first_lack(row.node, &self.needs).is_none(),
+            Filter::Abilities => self.first_lack(row.node).is_none(),
         }
     }
 }

@@ -27,6 +27,7 @@ mod network;
 mod nodes;
 mod pairs;
 mod payload;
+pub(crate) mod places;
 mod releases;
 mod remains;
 mod restricted;

@@ -4,8 +4,8 @@
 //! Invariant: it begins empty, so a new table is hidden until it is added here.
 //! Never: the basis of a decision. Names, ports and addresses of other stacks look free in it.
 
+use super::places::{self, COPY_OF, HIDDEN_PLACE};
 use super::{ChangeSet, Store};
-use crate::backups::{self, COPY_OF, HIDDEN_PLACE};
 use std::sync::Arc;
 use wsw_api::access::{Grant, Kind, Name, User, stack_of};
 use wsw_api::gateway::settings::CONFIG;
@@ -142,7 +142,7 @@ impl Store {
             .filter(|it| is_own(Kind::Volume, &it.name))
         {
             let mut seen = claim.clone();
-            for place in backups::places(whole) {
+            for place in places::all(whole) {
                 hide_place(Arc::make_mut(&mut seen), place);
             }
             self.set_volume_claim(&claim.name, Some(seen), &mut touched);
@@ -181,6 +181,6 @@ fn hide_place(claim: &mut VolumeClaim, place: &str) {
         .chain(failures.map(|it| &mut it.reason))
         .chain(&mut own.warning);
     for text in texts {
-        *text = backups::without_place(text, place);
+        *text = places::without_place(text, place);
     }
 }

@@ -10,7 +10,7 @@ use wsw_api::access::{Kind, Name};
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
-use wsw_api::volume::Repository;
+use wsw_api::volume::{Repository, Snapshot};
 use wsw_engine_types::volume::ClusterVolume;
 use wsw_planner::{Store, access, backups, control, volumes};
 
@@ -82,24 +82,43 @@ pub async fn back_up(call: Call) -> Answer {
 /// `GET /wsw/volumes/{name}/snapshots?to=URL&secret=NAME&node=NODE`.
 pub async fn snapshots(call: Call) -> Answer {
     let store = view(&call).await?;
-    let repository = repository(&call, &store)?;
-    let secret = backups::secret(&store, &repository)
-        .map_err(ApiError::invalid)?
-        .clone();
-    let node = match reader(&call, &store)? {
-        Some(node) => node,
-        None => resolve::node(&store, &*call.backend, "self")?.id,
-    };
-    let listed = call
-        .backend
-        .volume_snapshots(node, repository.url, secret)
-        .await?;
+    let listed = listed(&call, &store).await?;
     call::ok(
         &listed
             .iter()
             .map(volume::write_snapshot)
             .collect::<Vec<_>>(),
     )
+}
+
+/// Lists the snapshots of a volume. A user gets only those that were made for its stack.
+async fn listed(call: &Call, store: &Store) -> Result<Vec<Snapshot>, ApiError> {
+    let repository = repository(call, store)?;
+    let secret = backups::secret(store, &repository)
+        .map_err(ApiError::invalid)?
+        .clone();
+    let node = match reader(call, store)? {
+        Some(node) => node,
+        None => resolve::node(store, &*call.backend, "self")?.id,
+    };
+    let mut listed = call
+        .backend
+        .volume_snapshots(node, repository.url, secret)
+        .await?;
+    listed.retain(|it| call.restricted().is_none() || access::has_snapshot(store, &call.name, it));
+    Ok(listed)
+}
+
+/// Returns the snapshot that a request names. For a user it is the whole ID of a listed one.
+async fn snapshot(call: &Call, store: &Store) -> Result<String, ApiError> {
+    let given = given(call, "snapshot").unwrap_or_default();
+    // The planner refuses a shorter one.
+    if call.restricted().is_none() || given.len() < 8 {
+        return Ok(given.to_owned());
+    }
+    let mut ids = listed(call, store).await?.into_iter().map(|it| it.id);
+    (ids.find(|id| id.starts_with(&given.to_ascii_lowercase())))
+        .ok_or_else(|| ApiError::not_found(format!("snapshot {given:.8} not found")))
 }
 
 /// `POST /wsw/volumes/{name}/restore?snapshot=ID&as=NAME`, and the parameters of `snapshots`: begins a
@@ -113,7 +132,7 @@ pub async fn restore(call: Call) -> Answer {
         name: name.to_owned(),
         node: reader(&call, &store)?.ok_or_else(no_node)?,
         repository: repository(&call, &store)?,
-        snapshot: given(&call, "snapshot").unwrap_or_default().to_owned(),
+        snapshot: snapshot(&call, &store).await?,
     };
     super::ownership::take(&call, &store, Name::new(Kind::Volume, name)).await?;
     call.write(write).await?;

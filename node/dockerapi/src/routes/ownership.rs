@@ -73,6 +73,7 @@ pub fn label_service(call: &Call, spec: &mut ServiceSpec) -> Result<(), ApiError
 
 /// True if the swarm's repository has snapshots by the name of a volume. It knows those that are older than the
 /// state's records: of an earlier version, or from after the backup that the swarm was restored from.
+/// A repository that does not answer keeps no name taken: a stack gets only snapshots with its tag in any case.
 async fn has_snapshots(call: &Call, whole: &Store, stack: &str, name: &Name) -> bool {
     let is_heir = (whole.remains().get(name)).is_some_and(|it| it.heir.as_deref() == Some(stack));
     // A pattern stands for the volumes of slots, of which the first one tells.
@@ -122,7 +123,7 @@ async fn unused(call: &Call, whole: &Store, stack: &str, mut names: Vec<Name>) -
     checked.filter_map(future::ready).collect().await
 }
 
-/// Refuses the images of a user's services that are new to their stack, unless it may use them. Each service
+/// Refuses the images of a user's services that are new to them, unless their stack may use them. Each service
 /// comes with the login of the request; without one, its stored login counts.
 pub async fn check_images(
     call: &Call,
@@ -137,12 +138,9 @@ pub async fn check_images(
     {
         return Ok(());
     }
-    let (rules, known) = (
-        access::image_rules(whole, stack),
-        access::images_of(whole, stack),
-    );
-    let mut new = Vec::new();
+    let (rules, mut new) = (access::image_rules(whole, stack), Vec::new());
     for (spec, given) in services {
+        let known = access::images_of(whole, stack, spec);
         let current = whole.service_by_name(&spec.annotations.name);
         let current = current.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack));
         let login = given.or_else(|| whole.registry_auth(&current?.id)?.current);
@@ -193,10 +191,7 @@ pub async fn check_image(call: &Call, login: Option<RegistryAuth>) -> Result<(),
     for stack in &user.stacks {
         let rules = access::image_rules(&whole, stack);
         if answer.is_err() && rules.missing(image).is_none() {
-            answer = match access::images_of(&whole, stack).contains(image) {
-                true => Ok(()),
-                false => (call.backend.image_check_use(image, &rules, login.clone())).await,
-            };
+            answer = (call.backend.image_check_use(image, &rules, login.clone())).await;
         }
     }
     answer

@@ -210,7 +210,7 @@ pub(super) async fn build(
         .options
         .rules
         .as_ref()
-        .map_or(0, |_| Feature::Access.level());
+        .map_or(0, |_| Feature::Owners.level());
     let other = all.iter().find(|it| {
         !worker_only::is_announced(&it.description) && announced(&it.description) >= level
     })?;

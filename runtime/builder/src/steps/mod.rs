@@ -469,7 +469,7 @@ impl Session {
             config,
             layers: state.layers,
             names: names.clone(),
-            stack: (self.build.options.rules.as_ref()).map(|it| it.images.stack.clone()),
+            stack: (self.build.options.rules.as_ref()).map(|it| it.images.owner()),
         };
         let (image, config) = self.host.assemble(finished).await?;
         self.trim_cache();

@@ -64,7 +64,7 @@ impl Session {
     /// Waits for the running step of a stack with a limit of memory: each build would have all of it.
     pub(super) async fn lock_memory(&self) -> Option<OwnedMutexGuard<()>> {
         let rules = self.rules().filter(|rules| rules.memory_bytes.is_some())?;
-        Some(self.uses.lock_step(&owner(rules)).await)
+        Some(self.uses.lock_step(&rules.images.owner()).await)
     }
 
     pub(super) fn check_network(&self, network: &str) -> Result<(), Error> {
@@ -81,7 +81,7 @@ impl Session {
     pub(super) fn of_stack(&self, mut state: State) -> State {
         if let Some(rules) = self.rules() {
             let mut key = Hasher::new(&state.key);
-            key.add(owner(rules).as_bytes());
+            key.add(rules.images.owner().as_bytes());
             state.key = key.finish();
         }
         state
@@ -89,15 +89,9 @@ impl Session {
 
     /// Returns the beginning of the ids of cache mounts.
     pub(super) fn cache_prefix(&self) -> String {
-        let prefix = self.rules().map(|rules| format!("{}: ", owner(rules)));
+        let prefix = self
+            .rules()
+            .map(|rules| format!("{}: ", rules.images.owner()));
         prefix.unwrap_or_default()
-    }
-}
-
-/// Returns the owner of a cache. A stack does not get that of an earlier one with its name.
-fn owner(rules: &BuildRules) -> String {
-    match rules.generation {
-        0 => format!("stack {}", rules.images.stack),
-        generation => format!("stack {} ({generation})", rules.images.stack),
     }
 }

@@ -39,7 +39,7 @@ struct Record {
     blobs: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     origin: Option<origins::Origin>,
-    /// Set where the other fields do not tell it.
+    /// None if it came with a login, or before version 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     provenance: Option<Provenance>,
     /// Stacks whose users have built it here.
@@ -133,11 +133,12 @@ impl Index {
     /// Adds an image. Its names are removed from the images that had them before. An image that is
     /// already in the list keeps its creation time.
     pub(crate) fn add(&mut self, image: Image, blobs: BTreeSet<String>, names: &[Reference]) {
+        let provenance = image.repo_digests.is_empty().then_some(Provenance::Loaded);
         let mut record = Record {
             image,
             blobs,
             origin: None,
-            provenance: None,
+            provenance,
             builders: BTreeSet::new(),
         };
         let digest = record.image.digest.clone();
@@ -149,7 +150,7 @@ impl Index {
                 .extend(known.image.repo_digests.iter().cloned());
             record.blobs.extend(known.blobs.iter().cloned());
             record.origin.clone_from(&known.origin);
-            record.provenance = known.provenance;
+            record.provenance = known.provenance.or(provenance);
             record.builders.clone_from(&known.builders);
         }
         names

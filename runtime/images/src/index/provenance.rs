@@ -11,10 +11,11 @@ impl Index {
             return Provenance::Private;
         };
         match record.provenance {
-            Some(known) => known,
-            None if self.copied_from(digest).is_some() => Provenance::Swarm,
-            None if record.image.repo_digests.is_empty() => Provenance::Loaded,
-            None => Provenance::Private,
+            Some(known @ (Provenance::Public | Provenance::Swarm)) => known,
+            _ if self.copied_from(digest).is_some() => Provenance::Swarm,
+            _ if !record.image.repo_digests.is_empty() => Provenance::Private,
+            // An earlier version has loaded or built it.
+            known => known.unwrap_or(Provenance::Swarm),
         }
     }
 

@@ -76,7 +76,7 @@ impl Images {
         let stack = &rules.stack;
         // One build is the context of another by its ID, and a later build takes the tag of an earlier one.
         let is_exact = is_digest(reference) || reference.contains('@');
-        let is_own = |image: Image| self.snapshot().is_built_by(&image.digest, stack);
+        let is_own = |image: Image| self.snapshot().is_built_by(&image.digest, &rules.owner());
         if is_exact && self.of_task(reference).is_ok_and(is_own) {
             return Ok(());
         }

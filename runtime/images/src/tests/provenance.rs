@@ -34,7 +34,7 @@ async fn an_image_that_came_with_a_login_needs_its_registry_or_a_share() {
     let disguised = format!("{own}@{id}");
     assert!(!is_usable(&store, &disguised, &own).await);
 
-    for (stack, is_own) in [("blog", false), ("shop", true)] {
+    for (stack, is_own) in [("stack shop (7)", false), ("stack shop", true)] {
         let built = store.images.mark_built(&id, &[], Some(stack.into()));
         built.await.unwrap();
         for reference in [&id, &disguised] {

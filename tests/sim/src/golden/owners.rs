@@ -34,9 +34,15 @@ pub fn all() -> Vec<Form> {
         tagged_at: Time(7),
         provenance: Some(provenance),
     });
+    let tagged = wsw_api::volume::Snapshot {
+        id: "0123abcd".into(),
+        at: Time(7),
+        owner: Some("stack shop".into()),
+    };
     let stored = || How::Stored(Encoding::Numbered);
     vec![
         form(stored(), "snapshot.remains", &snapshot),
+        form(stored(), "backup.owner", &tagged),
         form(stored(), "changes.metadata", &grants),
         form(How::Named, "blob.provenance", &answers.to_vec()),
     ]

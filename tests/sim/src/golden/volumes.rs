@@ -246,6 +246,7 @@ fn backups() -> Vec<Form> {
     *claim.backups = Backups {
         since: Some(Time(1)),
         running: Some(Backup {
+            owner: None,
             id,
             at: Time(4),
             repository: repository(),
@@ -259,6 +260,7 @@ fn backups() -> Vec<Form> {
             wsw_api::volume::Snapshot {
                 id: snapshot(),
                 at: Time(2),
+                owner: None,
             },
         )),
         failure: Some(Failure {

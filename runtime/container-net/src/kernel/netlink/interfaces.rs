@@ -27,6 +27,7 @@ pub(crate) struct Interface {
     /// Hardware address; none for interfaces without Ethernet headers.
     pub mac: Option<[u8; 6]>,
     pub is_bridge: bool,
+    pub group: u32,
 }
 
 /// Veth pair to create: one in the socket's namespace, one in another.
@@ -233,6 +234,7 @@ fn link(message: &[u8]) -> Option<Interface> {
         master: 0,
         mac: None,
         is_bridge: false,
+        group: 0,
     };
     for (kind, value) in attributes(message.get(HEADER + header.buffer_len()..)?) {
         match kind {
@@ -245,6 +247,7 @@ fn link(message: &[u8]) -> Option<Interface> {
                     .any(|(kind, name)| kind == libc::IFLA_INFO_KIND && name == b"bridge\0")
             }
             libc::IFLA_ADDRESS => found.mac = value.try_into().ok(),
+            libc::IFLA_GROUP => found.group = u32::from_ne_bytes(value.try_into().ok()?),
             libc::IFLA_MASTER => found.master = u32::from_ne_bytes(value.try_into().ok()?),
             _ => {}
         }
