@@ -1,20 +1,21 @@
 //! Scenarios of nodes that lack something that tasks need or wish for.
 
-use super::diagnosis::refusals;
+use super::diagnosis::{problem, refusals};
 use crate::fixture::{World, node_id, spec};
 use std::sync::Arc;
 use wsw_api::ability::Ability;
 use wsw_api::id::ServiceId;
 use wsw_api::spec::{Platform, PortConfig, ServiceMode, ServiceSpec};
+use wsw_api::time::MINUTE;
 
-fn lack(world: &mut World, node: u64, ability: Ability) {
+pub(super) fn lack(world: &mut World, node: u64, ability: Ability) {
     world.set_node(node, |node| {
         Arc::make_mut(&mut node.description).announce(&ability.lacking("no such thing"));
     });
     world.settle();
 }
 
-fn regain(world: &mut World, node: u64, ability: Ability) {
+pub(super) fn regain(world: &mut World, node: u64, ability: Ability) {
     world.set_node(node, |node| {
         let description = Arc::make_mut(&mut node.description);
         description.engine_labels.remove(ability.label());
@@ -121,4 +122,35 @@ fn a_node_that_lacks_a_wish_is_the_last_choice() {
     lack(&mut world, 2, Ability::PortForwarding);
     let second = world.create(published("second"));
     assert_eq!(running(&mut world, second), [1, 1]);
+}
+
+#[test]
+fn an_update_stops_no_task_whose_successor_would_find_no_node() {
+    let mut world = world_without(Ability::MemoryLimit);
+    let web = world.create(limited("web", "linux"));
+    assert_eq!(running(&mut world, web), [0, 2]);
+    lack(&mut world, 2, Ability::MemoryLimit);
+    let found = problem(&world.store, world.store.service(&web).unwrap(), world.now).unwrap();
+    assert!(
+        found.reason.contains("could not start again on n2"),
+        "{found:?}"
+    );
+
+    world.update(web, |spec| spec.task.container.image = "app:2".into());
+    assert_eq!(running(&mut world, web), [0, 2]);
+    let status = world
+        .store
+        .service(&web)
+        .unwrap()
+        .update_status
+        .clone()
+        .unwrap();
+    assert!(
+        status.message.contains("lack of memory limits"),
+        "{status:?}"
+    );
+
+    regain(&mut world, 1, Ability::MemoryLimit);
+    world.now = world.now.after(MINUTE);
+    assert_eq!(running(&mut world, web), [2, 0]);
 }

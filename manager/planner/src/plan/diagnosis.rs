@@ -8,7 +8,7 @@ use super::filter::Pipeline;
 use super::nodes::{Table, takes_tasks};
 use super::restart::Cause;
 use super::standing::may_end;
-use super::{after, cron, is_current, job};
+use super::{after, cron, demands, is_current, job};
 use crate::Store;
 use crate::volumes::{self, Mounted, node_name};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +119,9 @@ pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Finding> {
         });
     let nowhere = is_nowhere.then(|| Finding::new(Kind::NoNode, "no suitable node", None));
     let all = of_tasks.chain(paused).chain(asleep).chain(nowhere);
-    let known = all.chain(last_run(view, service));
+    let known = all
+        .chain(last_run(view, service))
+        .chain(last_start(view, service));
     let mut found = match (known.min_by_key(|it| it.kind), shortfall(view, service)) {
         (Some(known), Some(lack)) if matches!(lack.kind, Kind::NoVolume | Kind::CutOff) => {
             std::cmp::min_by_key(known, lack, |it| it.kind)
@@ -141,6 +143,27 @@ fn last_run(view: &Store, service: &Service) -> Option<Finding> {
     (has_failed(service, last) && cron::has_schedule(view, service))
         .then(|| Finding::of_failure(last))
         .filter(|_| !after::is_complete(view, service))
+}
+
+/// Returns a running task that could not start again on its node, because that lacks something.
+fn last_start(view: &Store, service: &Service) -> Option<Finding> {
+    let needs = demands::needs(view, view.template(&service.id, service.template)?);
+    if needs.is_empty() {
+        return None;
+    }
+
+    let mut placed = view
+        .placed(&service.id)
+        .filter(|(_, tasks)| tasks.running > 0);
+    let (node, (ability, why)) =
+        placed.find_map(|(id, _)| Some((id, demands::first_lack(view.node(&id)?, &needs)?)))?;
+    let mut tasks = view.tasks_on_node(&node);
+    let task =
+        tasks.find(|it| it.service == service.id && it.status.state == TaskState::Running)?;
+
+    let (node, ability) = (node_name(view, &node), ability.name());
+    let reason = format!("a task could not start again on {node}, which lacks {ability}: {why}");
+    Some(Finding::new(Kind::Degraded, &reason, Some(task)))
 }
 
 /// Number of the service's tasks that run on nodes that answer.

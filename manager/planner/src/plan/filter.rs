@@ -4,7 +4,7 @@
 //! Owns: the checks in Swarm's order and their explanations, word for word (tools parse them).
 
 use super::demands::{self, first_lack};
-use super::nodes::{Row, Table};
+use super::nodes::{Row, Table, takes_tasks};
 use crate::Store;
 use crate::constraint::Constraint;
 use crate::store::is_container;
@@ -283,6 +283,33 @@ impl<'t> Pipeline<'t> {
             .all(|filter| self.passes(filter, view, row, copies))
     }
 
+    /// Returns what one of these nodes lacks, if that rules out all that could otherwise take a task.
+    pub(super) fn common_lack<'n>(
+        &self,
+        nodes: impl Iterator<Item = &'n Arc<Node>>,
+    ) -> Option<String> {
+        if self.needs.is_empty() {
+            return None;
+        }
+        let mut last = None;
+        for node in nodes
+            .filter(|it| takes_tasks(it) && self.satisfies_constraints(it) && self.has_platform(it))
+        {
+            first_lack(node, &self.needs)?;
+            last = Some(node);
+        }
+        last.map(|node| self.cause(Filter::Abilities, node))
+    }
+
+    fn satisfies_constraints(&self, node: &Node) -> bool {
+        let constraints = self.constraints.as_ref();
+        constraints.is_some_and(|all| all.iter().all(|one| one.matches(node)))
+    }
+
+    fn has_platform(&self, node: &Node) -> bool {
+        self.platforms.is_empty() || self.platforms.iter().any(|wanted| offers(node, wanted))
+    }
+
     fn passes(&self, filter: Filter, view: &Store, row: &Row<'_>, copies: u32) -> bool {
         let knows = |feature: Feature| announced(&row.node.description) >= feature.level();
         match filter {
@@ -291,13 +318,8 @@ impl<'t> Pipeline<'t> {
                 row.has_room(&self.wants, self.container) && row.has_generic(self.generic)
             }
             Filter::Plugin => self.plugins.iter().all(|wanted| has_plugin(row, wanted)),
-            Filter::Constraints => self
-                .constraints
-                .as_ref()
-                .is_some_and(|all| all.iter().all(|one| one.matches(row.node))),
-            Filter::Platform => {
-                self.platforms.is_empty() || self.platforms.iter().any(|wanted| offers(row, wanted))
-            }
+            Filter::Constraints => self.satisfies_constraints(row.node),
+            Filter::Platform => self.has_platform(row.node),
             Filter::HostPort => self.host_ports.iter().all(|port| row.has_port(view, *port)),
             Filter::MaxReplicas => self.max_replicas == 0 || u64::from(copies) < self.max_replicas,
             // An older worker would ignore these settings and start the task without them.
@@ -364,8 +386,8 @@ fn has_plugin(row: &Row<'_>, (kind, name): &(&str, &str)) -> bool {
         .any(|(of, has)| of == kind && same(has))
 }
 
-fn offers(row: &Row<'_>, wanted: &Platform) -> bool {
-    let description = &row.node.description;
+fn offers(node: &Node, wanted: &Platform) -> bool {
+    let description = &node.description;
     let own = std::slice::from_ref(&description.platform);
     let offered = if description.platforms.is_empty() {
         own

@@ -13,6 +13,7 @@
 //!                            or the service keeps its tasks offline
 //! ```
 
+use super::filter::Pipeline;
 use super::nodes::Verdict;
 use super::restart::{self, After, Cause};
 use super::work::{Create, Judgement, Work};
@@ -21,6 +22,10 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::task::{DesiredState, Task, TaskState};
+use wsw_api::time::{Nanos, SECOND};
+
+/// Interval at which an update looks again whether a node has what its new tasks need.
+const LACK_INTERVAL: Nanos = 5 * SECOND;
 
 /// State of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -269,8 +274,25 @@ fn update<'a>(
             Overlap::Impossible(_) => {}
         }
     }
+    if let Some(lack) = lack_of_successor(work, task, home) {
+        rollout.hold_for(format!("waits for a node, for lack of {lack}"));
+        work.wake_at(work.now.after(LACK_INTERVAL));
+        stay(work, tasks, task);
+        return Next::Stays;
+    }
     work.desire(task, DesiredState::Shutdown);
     Next::Replaced(restart::successor(work, tasks, task, After::Stop))
+}
+
+/// Returns what all nodes lack on which the successor of a running task could start.
+fn lack_of_successor(work: &Work<'_>, task: &Task, home: Option<NodeId>) -> Option<String> {
+    let is_running = task.status.state == TaskState::Running;
+    let (view, template) = (work.view, work.template.filter(|_| is_running)?);
+    let pipeline = Pipeline::new(view, template);
+    match home.or(task.node.filter(|_| work.is_anchored(task))) {
+        Some(only) => pipeline.common_lack(view.node(&only).into_iter()),
+        None => pipeline.common_lack(view.nodes()),
+    }
 }
 
 /// Decides about the successor of a terminated task. `is_due`: the update replaces it now, whatever the

@@ -1,8 +1,10 @@
 //! Tests of standbys and promotions.
 
 use super::claim_tests::{PRESENT, report, set_availability, wanted, with_volume};
+use super::demand_tests::{lack, regain};
 use crate::fixture::{World, node_id};
 use crate::{standbys, strays};
+use wsw_api::ability::Ability;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
 use wsw_api::id::ServiceId;
@@ -379,4 +381,32 @@ fn changes_of_a_group_do_not_wait_for_the_sweep() {
         world.agenda.mark_all();
         assert!(world.plan().is_empty());
     }
+}
+
+#[test]
+fn a_standby_keeps_its_copy_while_it_lacks_something() {
+    let (mut world, id) = replicated();
+    let linux = wsw_api::spec::Platform {
+        os: "linux".into(),
+        architecture: String::new(),
+    };
+    for node in 1..=3 {
+        world.set_node(node, |node| {
+            std::sync::Arc::make_mut(&mut node.description).platforms = vec![linux.clone()];
+        });
+    }
+    world.update(id, |spec| {
+        spec.task.placement.platforms = vec![linux.clone()]
+    });
+    world.settle();
+    let standby = state(&world, "data").id();
+
+    lack(&mut world, 2, Ability::Firewall);
+    let held = state(&world, "data");
+    assert_eq!(held.id(), standby);
+    assert!(held.obstacle.unwrap().contains("lacks a firewall"));
+
+    regain(&mut world, 2, Ability::Firewall);
+    let again = state(&world, "data");
+    assert_eq!((again.id(), again.obstacle), (standby, None));
 }

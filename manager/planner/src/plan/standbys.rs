@@ -9,7 +9,7 @@ use super::emit::Piece;
 use super::groups::{Group, Groups, check_version};
 use super::loops::Input;
 use super::moves::{piece, put};
-use super::nodes::{Row, Table};
+use super::nodes::{Row, Table, takes_tasks};
 use super::work::Work;
 use crate::volumes::node_name;
 use crate::{Mint, Store, joins, standbys};
@@ -264,6 +264,17 @@ impl Choice<'_> {
                 load,
             )
         };
+        // A lack may pass, and no other node has a copy.
+        let has_lack = |row: &&Row<'_>| {
+            let mut needs = group.templates.values().map(|it| demands::needs(view, it));
+            takes_tasks(row.node) && needs.any(|needs| first_lack(row.node, &needs).is_some())
+        };
+        if let Some(row) = others()
+            .find(|row| Some(row.node.id) == current)
+            .filter(has_lack)
+        {
+            return Ok((row.node.id, unfit(row)));
+        }
         if let Some(best) = others().filter(|row| unfit(row).is_none()).min_by_key(rank) {
             return Ok((best.node.id, None));
         }

@@ -140,6 +140,11 @@ impl Rollout {
         Self::idle(UpdateConfig::default(), true)
     }
 
+    /// Notes why the update leaves an old task running.
+    pub(super) fn hold_for(&mut self, reason: String) {
+        self.hold = Some(reason.into());
+    }
+
     /// Creates a rollout without anything to do.
     fn idle(config: UpdateConfig, is_rollback: bool) -> Self {
         Self {
