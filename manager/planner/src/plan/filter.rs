@@ -288,14 +288,14 @@ impl<'t> Pipeline<'t> {
         &self,
         nodes: impl Iterator<Item = &'n Arc<Node>>,
     ) -> Option<String> {
-        if self.needs.is_empty() {
+        if self.needs.is_empty() && !self.blocks_metadata {
             return None;
         }
         let mut last = None;
         for node in nodes
             .filter(|it| takes_tasks(it) && self.satisfies_constraints(it) && self.has_platform(it))
         {
-            first_lack(node, &self.needs)?;
+            self.first_lack(node)?;
             last = Some(node);
         }
         last.map(|node| self.cause(Filter::Abilities, node))
