@@ -43,6 +43,7 @@ mod standalone;
 mod stores;
 mod task_api;
 mod task_image;
+mod task_volume;
 mod written_files;
 
 pub mod volumes;

@@ -227,7 +227,7 @@ impl Mounts {
         {
             return Err(no_tmpfs(&mount.target));
         }
-        let (volume, kind) = self.volumes.take_for(request, mount)?;
+        let (volume, kind) = crate::task_volume::take(&self.volumes, request, mount)?;
         let name = volume.name.as_str();
         let data = volume.mountpoint.as_path();
         let access = MountAccess {

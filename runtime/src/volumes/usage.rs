@@ -4,7 +4,6 @@
 //! volumes that belong to one container.
 
 use super::{CLIENT_PATIENCE, Change, Kind, State, Volumes};
-use crate::executor::TaskRequest;
 use crate::kernel;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +14,6 @@ use wsw_api::TaskId;
 use wsw_api::mount::volume_name;
 use wsw_api::passwords::{self, Of, Secrets};
 use wsw_api::runtime::{Error, Result};
-use wsw_api::spec::Mount;
 use wsw_api::standalone::Settings;
 use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 
@@ -36,29 +34,6 @@ impl State {
 }
 
 impl Volumes {
-    /// Returns the volume for a mount of a task and registers the use. A missing volume is created.
-    /// Without a name, the volume belongs to the task alone and is identified by `target`.
-    pub(crate) fn take_for(&self, request: &TaskRequest, mount: &Mount) -> Result<(Volume, Kind)> {
-        let options = mount.volume.clone().unwrap_or_default();
-        let driver = options.driver.unwrap_or_default();
-        let new = NewVolume {
-            name: mount.source.clone(),
-            driver: driver.name,
-            labels: options.labels,
-            options: driver.options,
-        };
-        let secrets = |name: &str| match request.standalone {
-            Some(_) => passwords::no_secrets(name),
-            None => crate::payloads::password(request, name),
-        };
-        self.take_with(
-            request.task,
-            (&mount.target, mount.read_only),
-            new,
-            &secrets,
-        )
-    }
-
     #[cfg(test)]
     pub(super) fn take(
         &self,
@@ -69,8 +44,10 @@ impl Volumes {
         self.take_with(task, at, new, &passwords::no_secrets)
     }
 
+    /// Returns the volume for a mount of a task and registers the use. A missing volume is created.
+    /// Without a name, the volume belongs to the task alone and is identified by `target`.
     /// Only the result's [`Kind`] has the passwords from secrets. The volume keeps their names.
-    pub(super) fn take_with(
+    pub(crate) fn take_with(
         &self,
         task: TaskId,
         (target, read_only): (&str, bool),

@@ -149,7 +149,7 @@ impl MountInputs<'_> {
 
     fn volume(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         let options = mount.volume.clone().unwrap_or_default();
-        let (volume, kind) = self.volumes.take_for(self.request, mount)?;
+        let (volume, kind) = crate::task_volume::take(self.volumes, self.request, mount)?;
         self.volumes
             .activate(&volume, &kind, self.request.standalone.is_some())?;
         let mut binding = BindOptions::default();
