@@ -21,9 +21,14 @@ fn apparmor() -> Prerequisite<'static> {
     Prerequisite::Feature("apparmor", is_enabled && is_installed("apparmor_parser"))
 }
 
+/// Log of a job, with its labels as they are when the runtime has no profile.
 fn logs(node: &Node, service: &str) -> String {
     node.wait_task(service, "complete");
-    node.wsw(&["service", "logs", "--raw", service]).ok()
+    let logs = node.wsw(&["service", "logs", "--raw", service]).ok();
+    // From AppArmor 4 on, each runtime has a profile that allows everything. crun can stack others on it.
+    logs.replace("crun//&wsw-default (mixed)", "wsw-default (enforce)")
+        .replace("crun (unconfined)", "unconfined")
+        .replace("runc (unconfined)", "unconfined")
 }
 
 #[test]
@@ -68,8 +73,6 @@ fn containers_run_with_the_profile() {
             .filter(|line| !line.contains("mount:"))
             .map(|line| format!("{line}\n"))
             .collect::<String>();
-        // crun stacks the profile on its own, if it has one.
-        let lines = lines.replace("crun//&wsw-default (mixed)", "wsw-default (enforce)");
         assert_eq!(lines, found, "{name}: {message}");
     }
     let free = create(
