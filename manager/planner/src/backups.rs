@@ -8,17 +8,16 @@ use crate::{Store, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::{Kind, Name};
-use wsw_api::automation::STACK;
 use wsw_api::credential::{Bound, Destination};
 use wsw_api::id::ServiceId;
 use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
-use wsw_api::spec::ServiceSpec;
 use wsw_api::volume::settings::{self, BackupSettings};
 use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
 
-pub(crate) use crate::store::places::COPY_OF;
+pub use crate::store::places::url;
+pub(crate) use crate::store::places::{COPY_OF, secret_name};
 
 /// Returns the paths in which services keep data. No backup has them.
 pub fn unsaved_paths(view: &Store) -> BTreeSet<String> {
@@ -150,25 +149,6 @@ impl Configured<'_> {
 
     pub(crate) fn service<'a>(&self, view: &'a Store) -> Option<&'a Service> {
         view.service(&self.slot?.0).map(|it| &**it)
-    }
-}
-
-/// Returns the name of the secret that a label means. One of the service's stack comes first.
-pub(crate) fn secret_name(view: &Store, spec: &ServiceSpec, given: &str) -> String {
-    let stack = spec.annotations.labels.get(STACK);
-    let in_stack = stack.map(|stack| format!("{stack}_{given}"));
-    let exists = |name: &String| view.payload_by_name(PayloadKind::Secret, name).is_some();
-    in_stack.filter(exists).unwrap_or_else(|| given.to_owned())
-}
-
-/// A repository for each volume: no two nodes create or lock the same one.
-pub fn url(to: &str, volume: &str) -> String {
-    // A REST server takes `data` for the directory of that name in a repository. No volume has the other name.
-    let is_reserved = to.starts_with("rest:") && volume == "data";
-    let volume = if is_reserved { "_data" } else { volume };
-    match to.ends_with(':') {
-        true => format!("{to}{volume}"),
-        false => format!("{}/{volume}", to.trim_end_matches('/')),
     }
 }
 

@@ -4,7 +4,7 @@
 //! set, also where it has no effect.
 
 use super::asks::{Ask, Asks};
-use crate::backups;
+use crate::store::places;
 use wsw_api::access::{Grant, Kind};
 use wsw_api::automation::Automation;
 use wsw_api::host_labels::SERVICE;
@@ -78,7 +78,7 @@ impl Asks<'_> {
             }
             Id::BACKUP_TO => self.add(field, Ask::Grant(Grant::backup_to(value))),
             Id::BACKUP_SECRET => {
-                let name = backups::secret_name(self.view, self.spec, value);
+                let name = places::secret_name(self.view, self.spec, value);
                 self.uses(field, Kind::Secret, &name);
             }
             // `hosts` checks the routes, and they find only logins that the stack may use.

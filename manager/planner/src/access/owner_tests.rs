@@ -121,6 +121,8 @@ fn a_stack_has_only_the_snapshots_that_were_made_for_it() {
     claim(&mut world, "shop_eu_rows", true);
     assert_eq!(snapshot_owner(&world.store, "shop_eu_rows"), None);
     assert!(has(&world, None) && !has(&world, Some("stack blog")));
+    world.apply(vec![Change::RemoveVolumeClaim("shop_eu_rows".into())]);
+    assert!(has(&world, None));
 }
 
 #[test]

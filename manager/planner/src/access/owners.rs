@@ -118,9 +118,13 @@ pub(crate) fn snapshot_owner(view: &Store, volume: &str) -> Option<String> {
 
 /// True if a snapshot in the repository of a volume belongs to that volume's stack.
 pub fn has_snapshot(view: &Store, volume: &str, snapshot: &Snapshot) -> bool {
+    let name = Name::new(Kind::Volume, volume);
+    // The stack has deleted a volume of its own whose snapshots have no tags.
+    let heir = view.remains().get(&name).and_then(|it| it.heir.as_deref());
+    let is_heir = heir.is_some() && heir == view.owner(&name);
     match &snapshot.owner {
         Some(_) => snapshot.owner == identity_of_owner(view, volume),
-        None => snapshot_owner(view, volume).is_none(),
+        None => is_heir || snapshot_owner(view, volume).is_none(),
     }
 }
 

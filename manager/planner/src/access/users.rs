@@ -6,7 +6,8 @@
 use super::hosts::has_whole_host;
 use super::names::check_new;
 use super::needs::{check_network, is_operation, require};
-use crate::{Store, backups};
+use crate::Store;
+use crate::store::places;
 use wsw_api::access::{Grant, Kind, Name, Role, User, stack_of};
 use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
@@ -178,7 +179,7 @@ pub fn check_repository(view: &Store, stack: &str, repository: &Repository) -> R
         )));
     }
     let swarm = view.backup_settings();
-    let is_shared = swarm.to.is_some_and(|to| backups::url(to, volume) == *url);
+    let is_shared = swarm.to.is_some_and(|to| places::url(to, volume) == *url);
     if is_shared && swarm.secret == Some(secret.as_str()) {
         // The swarm's repository may have snapshots of an earlier volume with such a name.
         return match name.has_prefix(stack) {

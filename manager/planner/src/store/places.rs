@@ -1,6 +1,9 @@
-//! The places of the swarm's backups, which only administrators see.
+//! The places of backups and their secrets. Only administrators see those of the swarm.
 
 use super::Store;
+use wsw_api::automation::STACK;
+use wsw_api::payload::PayloadKind;
+use wsw_api::spec::ServiceSpec;
 
 /// Label of a swarm that was restored as a copy: the place of the original's repositories.
 pub(crate) const COPY_OF: &str = "wsw.backup.copy-of";
@@ -30,4 +33,23 @@ pub(crate) fn without_place(text: &str, place: &str) -> String {
         shown
     };
     (forms.filter(|it| !it.is_empty())).fold(text.to_owned(), hide)
+}
+
+/// Returns the name of the secret that a label means. One of the service's stack comes first.
+pub(crate) fn secret_name(view: &Store, spec: &ServiceSpec, given: &str) -> String {
+    let stack = spec.annotations.labels.get(STACK);
+    let in_stack = stack.map(|stack| format!("{stack}_{given}"));
+    let exists = |name: &String| view.payload_by_name(PayloadKind::Secret, name).is_some();
+    in_stack.filter(exists).unwrap_or_else(|| given.to_owned())
+}
+
+/// A repository for each volume: no two nodes create or lock the same one.
+pub fn url(to: &str, volume: &str) -> String {
+    // A REST server takes `data` for the directory of that name in a repository. No volume has the other name.
+    let is_reserved = to.starts_with("rest:") && volume == "data";
+    let volume = if is_reserved { "_data" } else { volume };
+    match to.ends_with(':') {
+        true => format!("{to}{volume}"),
+        false => format!("{}/{volume}", to.trim_end_matches('/')),
+    }
 }

@@ -41,8 +41,11 @@ impl Store {
         // A backup may fail after it has made its snapshot.
         let has_any =
             backups.last.is_some() || backups.running.is_some() || backups.failure.is_some();
-        if has_any && self.owner(&name).is_none() {
-            self.leave(name, None);
+        // Without tags, only this record says that the snapshots are its owner's.
+        let is_untagged = (backups.last.as_ref()).is_some_and(|(_, it)| it.owner.is_none());
+        let owner = self.owner(&name).map(str::to_owned);
+        if is_untagged || (has_any && owner.is_none()) {
+            self.leave(name, owner.as_deref());
         }
     }
 

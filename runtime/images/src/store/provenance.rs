@@ -100,7 +100,7 @@ impl Images {
             let advice = match is_granted {
                 true => "Leave its digest out, or build it again".to_owned(),
                 false => format!(
-                    "Check its name, and send a login with --with-registry-auth. An administrator allows it without one with: {}",
+                    "Check its name, and send a login with --with-registry-auth. If version 0.4.0 has loaded it, load it again. An administrator allows it in any case with: {}",
                     access::command(stack, [&Grant::Share(Name::of_image(reference))])
                 ),
             };
