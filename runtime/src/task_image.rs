@@ -5,9 +5,13 @@
 //! the node. Images that were loaded instead of pulled are used as they are.
 
 use crate::executor::TaskRequest;
+use wsw_api::confine::{DEFAULT_CAPABILITIES, Seccomp, capability};
 use wsw_api::image::Image;
+use wsw_api::labels;
+use wsw_api::outbound::Outbound;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::spec::{Mount, MountKind};
 use wsw_images::{Images, PullRequest};
 
 /// Returns the image on this node, pulling it first when needed. A standalone container keeps the
@@ -17,9 +21,56 @@ pub(crate) async fn find_or_pull(images: &Images, request: &TaskRequest) -> Resu
         return images.of_standalone(&standalone.image);
     }
     let name = &request.spec.container.image;
-    match images.pinned(request.service, name) {
-        Some(image) if images.of_task(name).is_err() => Ok(image),
-        _ => by_name(images, name, request.auth.clone()).await,
+    let found = by_name(images, name, request.auth.clone()).await;
+    found.or_else(|error| {
+        let pinned = images.pinned(request.service, name);
+        pinned.filter(|_| is_confined(request)).ok_or(error)
+    })
+}
+
+/// True if a task gets nothing of its node. A pinned image is a worker's choice, and the service may have gained
+/// privileges since the leader allowed the pin.
+fn is_confined(request: &TaskRequest) -> bool {
+    let (spec, container) = (&request.spec, &request.spec.container);
+    let confinement = &container.confinement;
+    let is_default =
+        |name: &String| capability(name).is_ok_and(|it| DEFAULT_CAPABILITIES.contains(&&*it));
+    let is_of_node = |mount: &Mount| {
+        let driver = mount.volume.as_ref().and_then(|it| it.driver.as_ref());
+        mount.kind == MountKind::Bind
+            || mount.driver() != wsw_api::mount::LOCAL_DRIVER
+            || driver.is_some_and(|it| !it.options.is_empty())
+    };
+    let mut all_labels = container.labels.iter().chain(&request.service_labels);
+
+    !spec.host_network
+        && spec.resources.generic.is_empty()
+        && spec.networks.iter().all(|it| it.on_node.is_none())
+        && confinement.capability_add.iter().all(is_default)
+        && confinement.seccomp == Seccomp::Default
+        && !confinement.apparmor_disabled
+        && !container.mounts.iter().any(is_of_node)
+        && !all_labels.any(|(name, value)| opens_node(name, value))
+}
+
+/// True for a label that gives a task something of its node.
+fn opens_node(label: &str, value: &str) -> bool {
+    match label {
+        labels::DEVICES | labels::DEVICE_RULES | labels::GPUS | labels::API => true,
+        labels::PRIVILEGED | labels::LOOPBACK => wsw_api::values::boolean(value) != Some(false),
+        labels::RUNTIME => value != wsw_api::shim::RUNTIME_NAME,
+        labels::SECURITY_OPT => !value
+            .split(',')
+            .all(|it| it.trim().starts_with("no-new-privileges")),
+        labels::NETWORK_MODE | labels::PID | labels::IPC | labels::UTS | labels::CGROUPNS => {
+            !["none", "private", "shareable"].contains(&value)
+        }
+        labels::POST_START | labels::PRE_STOP => value.contains("privileged"),
+        labels::ALLOW_OUTBOUND => {
+            let list = Outbound::parse(value).unwrap_or_default();
+            list.has_local_target() || list.has_metadata_target()
+        }
+        _ => false,
     }
 }
 
