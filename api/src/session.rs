@@ -290,6 +290,9 @@ pub struct AssignedTask {
     /// Its stack has grants, and none for the metadata service of a cloud.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub blocks_metadata: bool,
+    /// Its stack has grants, so no link of a task may lead its bind mounts to other paths.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_grants: bool,
 }
 
 /// Nodes with tasks of a service that publishes ports.

@@ -64,6 +64,8 @@ pub struct TaskRequest {
     pub networks: Vec<Attachment>,
     /// It is kept from the metadata service of a cloud.
     pub blocks_metadata: bool,
+    /// Its stack has grants, so no link of a task may lead its bind mounts to other paths.
+    pub has_grants: bool,
     /// Set for a standalone container.
     pub standalone: Option<Arc<Standalone>>,
 }

@@ -160,6 +160,7 @@ pub(crate) mod tests {
             labelled: None,
             joined: Default::default(),
             blocks_metadata: false,
+            has_grants: false,
             networks: Vec::new(),
             standalone: None,
         }

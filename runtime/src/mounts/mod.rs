@@ -192,7 +192,7 @@ impl Mounts {
                     return Err(no_propagation(options.propagation.as_str()));
                 }
                 let path = Path::new(&mount.source);
-                let source = source::bind(path, options.create_mountpoint)?;
+                let source = self.of_node(request, path, options.create_mountpoint)?;
                 let deep = !options.read_only_non_recursive;
                 self.show(
                     mount,
@@ -208,6 +208,22 @@ impl Mounts {
             }
             MountKind::Volume => self.find_volume(request, mount, user),
             MountKind::Tmpfs => self.find_tmpfs(mount, user),
+        }
+    }
+
+    /// Opens a path of the node.
+    fn of_node(&self, request: &TaskRequest, path: &Path, create: bool) -> Result<Source> {
+        match (request.has_grants, self.shim) {
+            (false, _) => source::bind(path, create),
+            (true, Some(_)) => source::for_guest(path, source::granted(path, create)?),
+            // The shim would look the path up again, when it may lead somewhere else.
+            (true, None) => Err(source::invalid(
+                "bind",
+                format_args!(
+                    "{}: this daemon does not run as root, so it cannot keep a stack to its granted paths; use a volume",
+                    path.display()
+                ),
+            )),
         }
     }
 
@@ -235,11 +251,12 @@ impl Mounts {
             deep: true,
             recursive: false,
         };
+        let mut opened = None;
         let (what, directory, access) = match &kind {
             Kind::Bind {
                 device, recursive, ..
             } => {
-                source::bind(device, false)?;
+                opened = Some(self.of_node(request, device, false)?.fd);
                 let access = MountAccess {
                     recursive: *recursive,
                     ..access
@@ -256,10 +273,11 @@ impl Mounts {
             Volumes::set_initial_owner(data, user.uid, user.gid)
                 .map_err(|e| Error::io(format_args!("chown volume {name}"), &e))?;
         }
-        if !name.ends_with(wsw_archive::mirror::ONE_FILE) {
+        if opened.is_none() && !name.ends_with(wsw_archive::mirror::ONE_FILE) {
             source::create_subpath(directory, &options);
         }
-        let source = source::volume(name, directory, &options.subpath)?;
+        let opened = opened.map_or_else(|| kernel::open_source(directory), Ok);
+        let source = source::in_volume(name, (directory, opened), &options.subpath)?;
         if !source.is_directory() && !source.is_file() {
             let why = format!(
                 "{what}: {} is no directory and no regular file",
@@ -325,9 +343,10 @@ impl Mounts {
             Ok(()) => source::check_entry(what, path, &source.status, user, user.uid)?,
             Err(error) => {
                 tracing::debug!(path = %path.display(), %error, "owners cannot be mapped here: files keep theirs");
-                // A new volume gets an owner that can use it then.
+                // A new volume gets an owner that can use it then. A task may have changed what its path means.
+                let opened = Path::new(&wsw_archive::proc_path(source.fd.as_fd())).join(".");
                 if mount.kind == MountKind::Volume
-                    && Volumes::set_initial_owner(path, shim.uid, shim.gid).is_ok()
+                    && Volumes::set_initial_owner(&opened, shim.uid, shim.gid).is_ok()
                 {
                     let status = kernel::status(source.fd.as_fd()).map_err(failed)?;
                     source::check_entry(what, path, &status, shim, shim.uid)?;

@@ -30,7 +30,7 @@ impl Source {
     }
 }
 
-/// Opens the source of a bind mount; creates a missing directory if requested.
+/// Opens the source of a bind mount for a Wasm task; creates a missing directory if requested.
 pub(super) fn bind(path: &Path, create: bool) -> Result<Source> {
     let mut found = kernel::open_source(path);
     if create
@@ -47,6 +47,16 @@ pub(super) fn bind(path: &Path, create: bool) -> Result<Source> {
         std::fs::create_dir_all(path).map_err(wrong)?;
         found = kernel::open_source(path);
     }
+    for_guest(path, opened(path, found)?)
+}
+
+/// Opens a path of the node for a stack with grants. Only the descriptor may be mounted: a task can change what
+/// the path means at any time.
+pub(crate) fn granted(path: &Path, create: bool) -> Result<Source> {
+    opened(path, wsw_archive::untrusted::open_granted(path, create))
+}
+
+fn opened(path: &Path, found: io::Result<OwnedFd>) -> Result<Source> {
     let fd = found.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => invalid(
             "bind",
@@ -63,8 +73,13 @@ pub(super) fn bind(path: &Path, create: bool) -> Result<Source> {
             format_args!("bind source {}: {error}", path.display()),
         )
     })?;
-    let what = match FileType::from_raw_mode(status.st_mode) {
-        FileType::Directory | FileType::RegularFile => return Ok(Source { fd, status }),
+    Ok(Source { fd, status })
+}
+
+/// Refuses the kinds of files that a Wasm task cannot have.
+pub(super) fn for_guest(path: &Path, source: Source) -> Result<Source> {
+    let what = match FileType::from_raw_mode(source.status.st_mode) {
+        FileType::Directory | FileType::RegularFile => return Ok(source),
         FileType::Fifo => "a FIFO",
         FileType::Socket => "a socket",
         FileType::BlockDevice | FileType::CharacterDevice => "a device",
@@ -120,6 +135,15 @@ pub(crate) fn create_subpath(data: &Path, options: &VolumeOptions) {
 
 /// Opens a volume's directory, or a path in it.
 pub(crate) fn volume(name: &str, data: &Path, subpath: &str) -> Result<Source> {
+    in_volume(name, (data, kernel::open_source(data)), subpath)
+}
+
+/// The same for a volume whose directory is open.
+pub(super) fn in_volume(
+    name: &str,
+    (data, directory): (&Path, io::Result<OwnedFd>),
+    subpath: &str,
+) -> Result<Source> {
     let failed = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound if !subpath.is_empty() => invalid(
             "volume",
@@ -131,7 +155,7 @@ pub(crate) fn volume(name: &str, data: &Path, subpath: &str) -> Result<Source> {
         ),
         _ => Error::Temporary(format!("volume {name}: {}: {error}", data.display())),
     };
-    let mut fd = kernel::open_source(data).map_err(failed)?;
+    let mut fd = directory.map_err(failed)?;
     if !subpath.is_empty() {
         fd = kernel::open_below(fd.as_fd(), Path::new(subpath)).map_err(failed)?;
     }

@@ -52,6 +52,9 @@ struct Note {
     /// Binds and volumes, which other containers can have too (`--volumes-from`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     mounts: Vec<Mount>,
+    /// Its stack has grants.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    has_grants: bool,
 }
 
 /// Volume or directory of the node that was mounted into the container.
@@ -65,6 +68,9 @@ struct Bind {
     subpath: String,
     #[serde(skip)]
     non_recursive: bool,
+    /// The source is a path of the node that a stack with grants may use.
+    #[serde(skip)]
+    is_granted: bool,
 }
 
 /// Roots that are mounted for copies, by task, with their paths; concurrent copies share one.
@@ -127,6 +133,7 @@ pub(super) fn note(
     user: Option<(u32, u32)>,
     bundle: &Path,
     donated: Vec<Mount>,
+    has_grants: bool,
 ) -> Result<()> {
     // Files generated for containers (`/etc/hosts`) are removed with their bundles.
     let generated = bundle.parent().unwrap_or(bundle);
@@ -147,6 +154,7 @@ pub(super) fn note(
         user,
         binds,
         mounts: donated,
+        has_grants,
     };
     // A new file may be empty after a failure of the machine; the one of an earlier run is on disk.
     if read(writable).as_ref() == Some(&note) {
@@ -210,6 +218,7 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
             read_only: mount.read_only,
             subpath: mount.subpath().to_owned(),
             non_recursive: mount.bind.unwrap_or_default().non_recursive,
+            is_granted: note.has_grants,
         };
         if mount.kind == MountKind::Volume {
             volumes.check_not_fenced(&mount.source)?;
@@ -220,6 +229,7 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
                 volumes.activate(volume, &kind, true)?;
             }
             bind.read_only |= kind.is_read_only();
+            bind.is_granted &= matches!(kind, Kind::Bind { .. });
             (bind.source, bind.non_recursive) = match kind {
                 Kind::Bind {
                     device, recursive, ..
@@ -332,7 +342,10 @@ fn show(
 }
 
 fn put(bind: &Bind, root: &OwnedFd, roots: &Roots) -> io::Result<()> {
-    let mut source = kernel::open_source(&bind.source)?;
+    let mut source = match bind.is_granted {
+        true => wsw_archive::untrusted::open_granted(&bind.source, false)?,
+        false => kernel::open_source(&bind.source)?,
+    };
     if !bind.subpath.is_empty() {
         source = kernel::open_below(source.as_fd(), Path::new(&bind.subpath))?;
     }
@@ -367,6 +380,7 @@ mod tests {
                 Some((1, 2)),
                 Path::new("/b/1"),
                 donated,
+                false,
             )
             .unwrap();
             std::fs::metadata(dir.path().join(NOTE)).unwrap().ino()

@@ -109,6 +109,7 @@ mod tests {
             labelled: None,
             joined: Default::default(),
             blocks_metadata: false,
+            has_grants: false,
             networks: Vec::new(),
             standalone: None,
         }

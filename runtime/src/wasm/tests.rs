@@ -114,6 +114,7 @@ fn request(task: TaskId, container: ContainerSpec) -> TaskRequest {
         labelled: None,
         joined: Default::default(),
         blocks_metadata: false,
+        has_grants: false,
         networks: Vec::new(),
         standalone: None,
     }

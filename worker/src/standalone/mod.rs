@@ -244,6 +244,7 @@ impl Shared {
             labelled: None,
             joined: Default::default(),
             blocks_metadata: false,
+            has_grants: false,
             networks: Vec::new(),
             standalone: Some(Arc::clone(record)),
         }

@@ -144,6 +144,7 @@ impl Tasks {
             joined: Default::default(),
             networks: self.context.networks.attachments(&task.addresses),
             blocks_metadata: task.blocks_metadata,
+            has_grants: task.has_grants,
             standalone: None,
         }
     }

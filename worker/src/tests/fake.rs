@@ -35,6 +35,7 @@ pub(crate) fn assigned(n: u8, desired: DesiredState) -> AssignedTask {
         offline: Default::default(),
         has_run: false,
         blocks_metadata: false,
+        has_grants: false,
     }
 }
 

@@ -27,6 +27,7 @@ fn stored(number: u8) -> StoredTask {
         offline: Default::default(),
         has_run: false,
         blocks_metadata: false,
+        has_grants: false,
     };
     let status = TaskStatus {
         exit_code: Some(3),
@@ -179,6 +180,7 @@ fn reads_assignments_with_other_fields() {
         offline: Default::default(),
         has_run: false,
         blocks_metadata: false,
+        has_grants: false,
     };
     let wanted = StoredTask {
         task,

@@ -7,7 +7,7 @@ use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::id::{ServiceId, UserId};
 use wsw_api::payload::{PayloadKind, VERSION_OF};
-use wsw_api::spec::{ServiceMode, ServiceSpec};
+use wsw_api::spec::{Mount, ServiceMode, ServiceSpec};
 
 pub(super) fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
     let add = flags
@@ -292,4 +292,25 @@ fn a_node_that_cannot_block_the_metadata_service_gets_no_such_task() {
     world.settle();
     assert!(world.show(own).contains("too old"), "{}", world.show(own));
     assert!(world.show(free).contains("running running"));
+}
+
+#[test]
+fn a_node_that_follows_every_link_gets_no_granted_path() {
+    let mut world = world();
+    world.set_node(1, |node| {
+        let description = std::sync::Arc::make_mut(&mut node.description);
+        wsw_api::feature::announce(description, 12);
+    });
+    grant(&mut world, "shop", &[("metadata", ""), ("bind", "/srv:ro")]);
+    let mut spec = service("shop", "files");
+    spec.task.container.mounts.push(Mount {
+        source: "/srv".into(),
+        target: "/srv".into(),
+        read_only: true,
+        ..Mount::default()
+    });
+    let [bound, plain] = [spec, service("shop", "web")].map(|spec| world.create(spec));
+    world.settle();
+    assert!(!world.show(bound).contains("running running"));
+    assert!(world.show(plain).contains("running running"));
 }

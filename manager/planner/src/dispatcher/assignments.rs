@@ -347,6 +347,7 @@ impl AssignmentSet {
             has_run: task.status.state >= TaskState::Running
                 && crate::volumes::has_claims(view, task),
             blocks_metadata: view.blocks_metadata(&task.service),
+            has_grants: view.guarded_stack(&task.service).is_some(),
         });
     }
 

@@ -66,11 +66,14 @@ impl Store {
         })
     }
 
+    /// Returns the stack of a service, if that has grants.
+    pub(crate) fn guarded_stack(&self, service: &ServiceId) -> Option<&str> {
+        self.guarded(stack_of(&self.service(service)?.spec.annotations.labels))
+    }
+
     /// True if the tasks of a service are kept from the metadata service of a cloud.
     pub(crate) fn blocks_metadata(&self, service: &ServiceId) -> bool {
-        let service = self.service(service);
-        let stack = service.and_then(|it| stack_of(&it.spec.annotations.labels));
-        (self.guarded(stack)).is_some_and(|stack| !self.is_granted(stack, &Grant::Metadata))
+        (self.guarded_stack(service)).is_some_and(|stack| !self.is_granted(stack, &Grant::Metadata))
     }
 
     /// Returns a copy in which a stack has no limits.

@@ -345,6 +345,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         joined: Default::default(),
         networks: Vec::new(),
         blocks_metadata: process.blocks_metadata,
+        has_grants: false,
         standalone: Some(Arc::new(standalone)),
     }
 }

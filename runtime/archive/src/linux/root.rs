@@ -21,7 +21,7 @@ use wsw_api::Time;
 use wsw_api::files::PathStat;
 
 /// Symbolic links in one path: the kernel's limit.
-const MAX_SYMLINKS: usize = 40;
+pub(super) const MAX_SYMLINKS: usize = 40;
 /// Symbolic links in a path that is only shown, as with Docker.
 const MAX_SHOWN_SYMLINKS: usize = 255;
 /// File systems that show the kernel's state. They are neither read nor written, wherever they are
@@ -265,7 +265,7 @@ impl AsFd for Root {
 }
 
 /// Replaces each component for which `target_of` returns the target of a symbolic link.
-fn follow_symlinks(
+pub(super) fn follow_symlinks(
     path: &str,
     mut links_left: usize,
     target_of: impl Fn(&str) -> Result<Option<String>, Errno>,

@@ -2,8 +2,8 @@
 //!
 //! Owns: Docker's checks and options. The runtime does the mounting, in the container's mount
 //! namespace. The subpath of a volume is mounted at `<bundle>/m/<i>` first: another container
-//! could replace it by a symbolic link before the runtime looks it up. So is a private read-only
-//! source for a runtime that cannot protect the mounts below it.
+//! could replace it by a symbolic link before the runtime looks it up. So are the paths of a stack with
+//! grants, and a private read-only source for a runtime that cannot protect the mounts below it.
 //! Invariants: a volume is marked as used before anything refers to it; no container starts with a
 //! writable mount below a read-only one, unless its settings ask for that.
 //! Never: removes what a source contains.
@@ -17,9 +17,10 @@ use crate::oci::{bundle, copy};
 use crate::payloads::PayloadDirectory;
 use crate::volumes::{Kind, Volumes, own_name};
 use oci_spec::runtime as oci;
+use rustix::mount::MountPropagationFlags;
 use std::io;
-use std::os::fd::AsFd;
-use std::path::Path;
+use std::os::fd::{AsFd, OwnedFd};
+use std::path::{Path, PathBuf};
 use wsw_api::TaskId;
 use wsw_api::mount::{DEFAULT_TMPFS_MODE, Propagation, clean};
 use wsw_api::runtime::{Error, Result};
@@ -134,7 +135,7 @@ impl MountInputs<'_> {
             MountKind::Bind => {
                 let mut options = mount.bind.unwrap_or_default();
                 let path = Path::new(&mount.source);
-                source::exists(path, options.create_mountpoint)?;
+                let path = &self.of_node(index, path, options)?;
                 check_source(path, options.propagation)?;
                 // As in Docker, it stays private on a node whose mounts do not propagate.
                 if self.follows_node(mount) && check_source(path, Propagation::Rslave).is_ok() {
@@ -147,22 +148,40 @@ impl MountInputs<'_> {
         }
     }
 
+    /// Checks a path of the node, and returns the one from which the runtime mounts it.
+    fn of_node(&self, index: usize, path: &Path, options: BindOptions) -> Result<PathBuf> {
+        if !self.request.has_grants {
+            source::exists(path, options.create_mountpoint)?;
+            return Ok(path.to_owned());
+        }
+        let source = source::granted(path, options.create_mountpoint)?;
+        // A copy that follows the node would receive the mounts of later tasks. A stack with such a mount
+        // has `--privileged`, and so needs no link.
+        if !options.propagation.is_private() {
+            return Ok(path.to_owned());
+        }
+        let held = self.bundle.join(DIRECTORY).join(format!("{index}-granted"));
+        let tree = (self.roots).clone_tree(source.fd.as_fd(), !options.non_recursive);
+        tree.and_then(|tree| hold(&source, &tree, &held))
+            .map_err(|e| Error::io(format_args!("mount {}", path.display()), &e))?;
+        Ok(held)
+    }
+
     fn volume(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
         let options = mount.volume.clone().unwrap_or_default();
         let (volume, kind) = crate::task_volume::take(self.volumes, self.request, mount)?;
         self.volumes
             .activate(&volume, &kind, self.request.standalone.is_some())?;
         let mut binding = BindOptions::default();
-        let directory = match &kind {
+        let directory = &match &kind {
             Kind::Bind {
                 device, recursive, ..
             } => {
                 binding.non_recursive = !recursive;
-                source::exists(device, false)?;
-                device
+                self.of_node(index, device, binding)?
             }
             Kind::Plain | Kind::Tmpfs { .. } | Kind::External(_) | Kind::Plugin(_) => {
-                &volume.mountpoint
+                volume.mountpoint.clone()
             }
         };
         let mut path = directory.join(&options.subpath);
@@ -183,12 +202,14 @@ impl MountInputs<'_> {
         if !options.subpath.is_empty() {
             binding.non_recursive = true;
             path = self.bundle.join(DIRECTORY).join(index.to_string());
-            hold(&source, &path).map_err(|e| {
-                Error::io(
-                    format_args!("mount {} of volume {}", options.subpath, volume.name),
-                    &e,
-                )
-            })?;
+            let tree = kernel::clone_tree(source.fd.as_fd(), false);
+            tree.and_then(|tree| hold(&source, &tree, &path))
+                .map_err(|e| {
+                    Error::io(
+                        format_args!("mount {} of volume {}", options.subpath, volume.name),
+                        &e,
+                    )
+                })?;
         }
         self.bind(
             index,
@@ -264,19 +285,20 @@ fn refuse_mounts_below(path: &Path, options: BindOptions) -> Result<()> {
     Ok(())
 }
 
-/// Mounts an opened source, without the mounts below it, at a path in the bundle.
-fn hold(source: &Source, mount_point: &Path) -> io::Result<()> {
+/// Mounts the detached copy of a source at a path in the bundle.
+fn hold(source: &Source, tree: &OwnedFd, mount_point: &Path) -> io::Result<()> {
     if source.is_directory() {
         std::fs::create_dir_all(mount_point)?;
     } else {
         std::fs::create_dir_all(mount_point.parent().unwrap_or(mount_point))?;
         std::fs::File::create_new(mount_point)?;
     }
-    kernel::attach(
-        kernel::clone_tree(source.fd.as_fd(), false)?.as_fd(),
-        mount_point,
-    )?;
-    let private = rustix::mount::MountPropagationFlags::PRIVATE;
+    // Unmounting a shared copy would unmount the node's own mounts. Linux before 5.12 changes only attached ones.
+    if kernel::has_recursive_read_only() {
+        kernel::isolate(tree.as_fd())?;
+    }
+    kernel::attach(tree.as_fd(), mount_point)?;
+    let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
     Ok(rustix::mount::mount_change(mount_point, private)?)
 }
 
@@ -404,6 +426,42 @@ mod tests {
         };
         let error = find(&inputs, &[missing]).unwrap_err().to_string();
         assert!(error.contains("bind source path does not exist"), "{error}");
+    }
+
+    #[test]
+    fn a_granted_path_stays_what_it_was_when_it_was_checked() {
+        wsw_test_support::require!(wsw_test_support::prerequisites::Prerequisite::Root);
+        let dir = tempfile::tempdir().unwrap();
+        let [granted, bundle] = ["granted", "bundle"].map(|name| dir.path().join(name));
+        std::fs::create_dir_all(granted.join("own")).unwrap();
+        let request = TaskRequest {
+            has_grants: true,
+            ..crate::process_spec::tests::request(ContainerSpec::default())
+        };
+        let inputs = MountInputs {
+            volumes: &Volumes::open(dir.path().join("volumes"), 0o711).unwrap(),
+            request: &request,
+            bundle: &bundle,
+            fills: true,
+            starts: true,
+            has_rro: &|| true,
+            roots: &Roots::default(),
+        };
+        let mounts = [Mount {
+            source: granted.to_str().unwrap().into(),
+            target: "/x".into(),
+            ..Mount::default()
+        }];
+        let found = find(&inputs, &mounts).unwrap();
+
+        std::fs::rename(&granted, dir.path().join("moved")).unwrap();
+        std::os::unix::fs::symlink("volumes", &granted).unwrap();
+        let is_own = found[0].source().as_ref().unwrap().join("own").exists();
+        bundle::rootfs::unmount(&bundle).unwrap();
+
+        assert!(is_own);
+        let refusal = find(&inputs, &mounts).unwrap_err().to_string();
+        assert!(refusal.contains("granted is a symbolic link"), "{refusal}");
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod audit;
 mod clients;
 mod grants;
 mod login;
+mod paths;
 mod routes;
 mod users;
 

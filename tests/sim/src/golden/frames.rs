@@ -105,6 +105,7 @@ pub(super) fn assignments() -> Assignments {
         offline: Default::default(),
         has_run: false,
         blocks_metadata: false,
+        has_grants: false,
     };
     Assignments {
         gateway: Vec::new(),

@@ -185,6 +185,7 @@ pub fn assignments() -> Assignments {
         offline: Default::default(),
         has_run: false,
         blocks_metadata: false,
+        has_grants: false,
     };
     Assignments {
         tasks: vec![assigned],

@@ -1,0 +1,39 @@
+//! Granted paths of a node, which no symbolic link of a task leads anywhere else.
+
+use super::{Team, refused};
+use crate::harness::gateway::Kind;
+use crate::harness::{for_each_kind, kill_and_wait, overlay::tun, require, until_value};
+
+for_each_kind!(a_link_in_place_of_a_granted_path_is_refused);
+
+fn a_link_in_place_of_a_granted_path_is_refused(kind: Kind) {
+    require!(tun());
+    let team = Team::of(1, kind);
+    let ana = team.user("ana --role deploy --stack shop");
+    let [granted, other] = ["granted", "other"].map(|name| team.directory().join(name));
+    for (directory, text) in [(&granted, "own text"), (&other, "text of others")] {
+        std::fs::create_dir(directory).unwrap();
+        std::fs::write(directory.join("file"), text).unwrap();
+    }
+    let path = granted.display();
+    team.line(&format!("stack grant shop --bind {path}")).ok();
+    let flags = format!("--mount type=bind,src={path},dst=/data --restart-condition none");
+    ana.wsw(&team.create("shop_web", &flags)).ok();
+    let (task, pid) = team.wait_running("shop_web", 1).pop_first().unwrap();
+
+    std::fs::rename(&granted, team.directory().join("moved")).unwrap();
+    std::os::unix::fs::symlink(&other, &granted).unwrap();
+    let refusal = "granted is a symbolic link";
+    ana.wsw(&team.create("shop_next", &flags)).ok();
+    let status = team.wait_task("shop_next", "rejected")["Status"].to_string();
+    assert!(status.contains(refusal), "{status}");
+
+    if kind == Kind::Container {
+        let copy = || ana.wsw(&format!("cp shop_web.1.{task}:/data/file -"));
+        assert!(copy().ok().contains("own text"));
+        // The files of an exited container are mounted anew.
+        kill_and_wait(pid.try_into().unwrap());
+        team.wait_task("shop_web", "failed");
+        refused(until_value("a refusal", copy, |it| it.code != 0), refusal);
+    }
+}
