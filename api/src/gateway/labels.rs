@@ -226,6 +226,7 @@ impl Group<'_> {
             schemes: tls.as_ref().map_or(Schemes::Both, |_| Schemes::Https),
             middlewares: self.middlewares(&path, login)?,
             error_page: self.get("error-page").and_then(page).map(|it| it.id),
+            stack: None,
             target: Ok(self.target(&name, tls.is_some())),
             weight: weight.unwrap_or(DEFAULT_WEIGHT),
             rule: Rule::Prefix { host, path },

@@ -24,6 +24,7 @@ pub mod traefik;
 pub use pattern::Pattern;
 
 use crate::id::TaskId;
+use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -61,4 +62,12 @@ pub fn log_id(host: &str) -> TaskId {
     const PRIME: u128 = (1 << 88) + 0x13b;
     let step = |hash: u128, byte| (hash ^ u128::from(byte)).wrapping_mul(PRIME);
     TaskId::from_bytes(host.bytes().fold(BASIS, step).to_be_bytes())
+}
+
+/// Id of the log with the requests that one stack has got for a host. `stack` is its
+/// [identity](crate::access::identity). Users choose hosts, so the hash is one whose collisions nobody can find.
+pub fn stack_log_id(stack: &str, host: &str) -> TaskId {
+    let hash = Sha256::new().chain_update(host).chain_update(" ");
+    let digest: [u8; 32] = hash.chain_update(stack).finalize().into();
+    TaskId::from_bytes(digest.first_chunk().copied().unwrap_or_default())
 }

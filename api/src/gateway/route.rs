@@ -1,7 +1,7 @@
 //! Routes: which requests a service gets, and what happens to them on their way.
 
-use super::{Pattern, host};
-use crate::id::{PayloadId, ServiceId};
+use super::{Pattern, host, log_id, stack_log_id};
+use crate::id::{PayloadId, ServiceId, TaskId};
 use crate::payload::PayloadData;
 use crate::subnet::Subnet;
 use crate::time::Nanos;
@@ -33,6 +33,10 @@ pub struct Route {
     /// Config with the body of the gateway's own responses with status 502 and 503.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_page: Option<PayloadId>,
+    /// The [identity](crate::access::identity) of its stack, if that has grants. The stack's users read an access
+    /// log with only its requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stack: Option<String>,
 }
 
 impl Route {
@@ -41,6 +45,14 @@ impl Route {
         match &self.rule {
             Rule::Prefix { host, .. } => vec![host],
             Rule::Traefik { matcher, .. } => matcher.named_hosts(),
+        }
+    }
+
+    /// Returns the access logs that get its requests for a host.
+    pub fn logs(&self, host: &str) -> Logs {
+        Logs {
+            of_host: log_id(host),
+            of_stack: self.stack.as_ref().map(|stack| stack_log_id(stack, host)),
         }
     }
 
@@ -79,6 +91,14 @@ impl Route {
         self.middlewares.clear();
         self.target = Err(reason);
     }
+}
+
+/// Ids of the access logs of a request.
+#[derive(Debug, Clone, Copy)]
+pub struct Logs {
+    /// Administrators read this one, which has the requests of all stacks.
+    pub of_host: TaskId,
+    pub of_stack: Option<TaskId>,
 }
 
 /// Requests of a route.

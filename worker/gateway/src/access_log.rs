@@ -1,4 +1,5 @@
-//! Access logs: one for each host, in the format of task logs, in the working directory.
+//! Access logs: one for each host, and one more for each stack with grants that has the host. They have the format
+//! of task logs, and are in the working directory.
 //!
 //! Invariant: no request waits for the disk. Lines that do not fit in the buffer are dropped, and the log
 //! says how many.

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
-use wsw_api::TaskId;
+use wsw_api::gateway::route::Logs;
 use wsw_api::gateway::settings::AccessLog;
 use wsw_api::gateway::{host, log_id};
 
@@ -43,7 +43,7 @@ pub struct Visit {
     /// Scheme, authority and target; none for a malformed request.
     url: Option<(&'static str, HeaderValue, PathAndQuery)>,
     /// With the id of its host's log.
-    route: Option<(Arc<Entry>, TaskId)>,
+    route: Option<(Arc<Entry>, Logs)>,
     service: Option<Arc<Service>>,
     trace: Option<u128>,
     pub log: AccessLog,
@@ -88,7 +88,7 @@ impl Visit {
     }
 
     pub fn route(&mut self, host: &str, entry: &Arc<Entry>) {
-        self.route = Some((entry.clone(), log_id(host)));
+        self.route = Some((entry.clone(), entry.route.logs(host)));
     }
 
     pub fn error_page(&self) -> Option<wsw_api::id::PayloadId> {
@@ -159,11 +159,13 @@ impl Drop for Visit {
             None => drop(shared.unrouted.fetch_add((status >= 400).into(), Relaxed)),
         }
         if self.log != AccessLog::Off {
-            let id = self
-                .route
-                .as_ref()
-                .map_or_else(|| log_id(host::ANY), |(_, id)| *id);
-            shared.log.push(id, |line| self.write(line, status, took));
+            let (of_host, of_stack) = match &self.route {
+                Some((_, logs)) => (logs.of_host, logs.of_stack),
+                None => (log_id(host::ANY), None),
+            };
+            for id in std::iter::once(of_host).chain(of_stack) {
+                shared.log.push(id, |line| self.write(line, status, took));
+            }
         }
     }
 }

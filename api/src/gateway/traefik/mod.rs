@@ -218,6 +218,7 @@ impl<'a> Translator<'a> {
             target: self.target(service, options.take("service")),
             weight: DEFAULT_WEIGHT,
             error_page: None,
+            stack: None,
         };
         options.take("rulesyntax");
         options.below("observability");

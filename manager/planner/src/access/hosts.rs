@@ -8,10 +8,11 @@ use crate::Store;
 use crate::gateway::{Routing, has_labels};
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
-use wsw_api::access::{Grant, Kind, Name, nearest_stack, stack_of};
+use wsw_api::access::{Grant, Kind, Name, identity, nearest_stack, stack_of};
 use wsw_api::gateway::labels::{self, Owner};
 use wsw_api::gateway::route::{Route, Rule, Tls};
-use wsw_api::gateway::{host, traefik};
+use wsw_api::gateway::{host, stack_log_id, traefik};
+use wsw_api::id::TaskId;
 use wsw_api::spec::ServiceSpec;
 
 fn whole(host: &str) -> Grant {
@@ -100,6 +101,13 @@ pub(super) fn is_granted(
 pub fn has_whole_host(view: &Store, stack: &str, host: &str) -> bool {
     let (wanted, foreign) = (whole(host), foreign_hosts(view, stack));
     host != host::ANY && is_granted(view, stack, &wanted, &foreign) && !has_part(&foreign, host)
+}
+
+/// Returns the access log that the users of a stack read for a host. It lacks the requests that other stacks got
+/// while they had the host.
+pub fn access_log(view: &Store, stack: &str, host: &str) -> Option<TaskId> {
+    let owner = identity(stack, view.generation(stack));
+    has_whole_host(view, stack, host).then(|| stack_log_id(&owner, host))
 }
 
 impl Asks<'_> {

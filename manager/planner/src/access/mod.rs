@@ -29,7 +29,7 @@ mod users;
 
 pub(crate) use asks::is_confined;
 pub use conceal::conceal;
-pub use hosts::has_whole_host;
+pub use hosts::{access_log, has_whole_host};
 pub(crate) use memory::Budgets;
 pub(crate) use names::{adopted, check_same_stack};
 pub use names::{check_free, stack_for, untaken};

@@ -8,7 +8,7 @@
 //! |---|---|---|
 //! | service, network, secret, config | the stack's label, which no update changes | `users`, `needs`, `store/restricted.rs` |
 //! | task, log, event, route | those of its service, by its id | the same, `hosts`, and `dockerapi`'s guard |
-//! | access log of a host | the grant for the whole host, which includes the earlier lines | `hosts` |
+//! | access log of a host | the stack and generation of the route that got the request | `hosts::access_log` |
 //! | release, source | the stack that it is stored under | `users` |
 //! | store, volume, its old copies and its standby | the table of owners | `names`, `users`, `store/restricted.rs` |
 //! | a volume's backups, standby, failover and moves | the same: only its owner's labels count | [`borrowed`], [`steers`] |

@@ -58,16 +58,17 @@ pub async fn task(call: Call) -> Answer {
 /// `GET /wsw/routes/{host}/logs`: requests for a host on all nodes.
 pub async fn access(call: Call) -> Answer {
     let host = super::gateway::logged_host(&call).await?;
-    // The log of a wildcard may have the requests of other stacks.
-    if let Some(user) = call.restricted() {
-        let whole = call.backend.view().await?;
-        if !(user.stacks.iter()).any(|it| wsw_planner::access::has_whole_host(&whole, it, &host)) {
-            return Err(ApiError::not_found(format!("No such route: {}", call.name)));
+    let log = match call.restricted() {
+        Some(user) => {
+            let whole = call.backend.view().await?;
+            let own = |stack: &String| wsw_planner::access::access_log(&whole, stack, &host);
+            (user.stacks.iter().find_map(own))
+                .ok_or_else(|| ApiError::not_found(format!("No such route: {}", call.name)))?
         }
-    }
+        None => wsw_api::gateway::log_id(&host),
+    };
     let query = query(&call, service_tail(&call)?)?;
-    let of = LogSelector::Access(wsw_api::gateway::log_id(&host));
-    stream(&call, of, query, true, false).await
+    stream(&call, LogSelector::Access(log), query, true, false).await
 }
 
 /// `GET /wsw/stacks/{name}/source/logs`: without `since`, the output of the last attempt.

@@ -1,9 +1,12 @@
 //! The ways to a node and to another stack, and the grants that open them.
 
 use super::{STACK, Team, deploy, refused};
-use crate::harness::gateway::Kind;
-use crate::harness::{Root, for_each_kind, overlay::tun, require, run};
-use std::process::Command;
+use crate::harness::gateway::{Kind, Visitor};
+use crate::harness::team::Member;
+use crate::harness::{
+    Root, for_each_kind, kill_and_wait, overlay::tun, processes_below, require, run, until_value,
+};
+use std::process::{Command, Stdio};
 
 for_each_kind!(
     each_way_needs_its_grant,
@@ -256,9 +259,70 @@ fn a_failed_release_restores_a_service_without_its_grant(kind: Kind) {
     team.wait_running("shop_web", 1);
 }
 
+#[test]
+fn the_access_log_of_a_host_stays_with_the_stack_that_had_the_route() {
+    require!(Root, tun());
+    let team = Team::of(1, Kind::Wasm);
+    let logs = "route logs shop.localhost";
+    let serve = |stack: &str, path: &str| {
+        let user = team.user(&format!("{path} --role view --stack {stack}"));
+        let flags = "--replicas 0 -l wsw.http.route=shop.localhost -l wsw.http.tls=off";
+        team.line(&team.create(&format!("{stack}_web"), flags)).ok();
+        let visit = || {
+            Visitor::at(&team).wait(&format!("http://shop.localhost/{path}"), 503);
+            user.wsw(logs).ok()
+        };
+        let log = until_value("the user's line", visit, |it| it.contains(path));
+        team.line(&format!(
+            "service update -d --label-rm wsw.http.route --label-rm wsw.http.tls {stack}_web"
+        ))
+        .ok();
+        log
+    };
+    serve("shop", "first");
+    team.line("stack revoke shop --host shop.localhost").ok();
+    team.line("stack grant blog --host shop.localhost").ok();
+    let log = serve("blog", "second");
+    assert!(!log.contains("first"), "{log}");
+
+    team.line("service update -d --label-add wsw.http.route=shop.localhost --label-add wsw.http.tls=off blog_web")
+        .ok();
+    let whole = team.line(logs).ok();
+    assert!(
+        whole.contains("first") && whole.contains("second"),
+        "{whole}"
+    );
+}
+
+/// Returns the rules in the network namespace of a step of a user's build.
+fn rules_of_step(user: &Member, image: &str) -> String {
+    // The step waits for a writer of a pipe, whose name finds its process.
+    let pipe = user.directory().join("step");
+    let (parent, name) = (user.directory().display(), pipe.display());
+    let dockerfile =
+        format!("FROM eon01/infinite\nRUN mkdir -p {parent} && mkfifo {name} && exec cat {name}");
+    let context = user.directory().join("context");
+    std::fs::create_dir(&context).unwrap();
+    std::fs::write(context.join("Dockerfile"), dockerfile).unwrap();
+    let mut build = user.command(&format!("build -t {image} ."));
+    let build = build.current_dir(context).stdout(Stdio::null());
+    let mut build = build.spawn().unwrap();
+
+    let is_waiting = |pid: &i32| {
+        std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|it| it.starts_with(b"cat\0"))
+    };
+    let find = || processes_below(&pipe).into_iter().find(is_waiting);
+    let step = until_value("the step", find, Option::is_some).unwrap();
+    let mut list = Command::new("nsenter");
+    let rules = run(list.args(["-n", "-t", &step.to_string(), "nft", "list", "ruleset"]));
+    kill_and_wait(step);
+    build.wait().unwrap();
+    rules.ok()
+}
+
 /// Only reads the rules: nothing is sent to these addresses.
 #[test]
-fn containers_need_a_grant_for_the_metadata_service() {
+fn containers_and_builds_need_a_grant_for_the_metadata_service() {
     require!(Root);
     let team = Team::of(1, Kind::Container);
     let output = |line: &str| {
@@ -285,6 +349,14 @@ fn containers_need_a_grant_for_the_metadata_service() {
     let group = rest.split(' ').next().unwrap();
     let blocked = output(&format!("ip -o link show group {group}"));
     assert_eq!(blocked.lines().count(), 1, "{blocked}");
+
+    let [ana, eve] = ["ana --stack shop", "eve --stack blog"]
+        .map(|user| team.user(&format!("{user} --role deploy")));
+    let rules = rules_of_step(&ana, "shop-web");
+    for words in ["169.254.0.0/16", "fd00:ec2::/64", "reject"] {
+        assert!(rules.contains(words), "{rules}");
+    }
+    assert!(!rules_of_step(&eve, "blog-web").contains("169.254"));
 }
 
 #[test]

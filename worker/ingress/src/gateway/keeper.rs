@@ -120,16 +120,21 @@ impl Keeper {
         let (Some(home), Some(table)) = (home, self.table_of_leader()) else {
             return;
         };
-        let mut hosts = Vec::new();
+        let mut used = Vec::new();
         for row in table.values() {
             if let Row::Routes(routes) = row {
-                let named = routes.iter().flat_map(|route| route.hosts());
-                hosts.extend(named.chain([host::ANY]).map(str::to_owned));
+                for route in routes {
+                    for name in route.hosts().into_iter().chain([host::ANY]) {
+                        let logs = route.logs(name);
+                        used.push(logs.of_host);
+                        used.extend(logs.of_stack);
+                    }
+                }
             }
         }
         let directory = home.logs.clone();
         // An error means that the daemon exits.
-        let _ = tokio::task::spawn_blocking(move || expire_logs(&directory, &hosts)).await;
+        let _ = tokio::task::spawn_blocking(move || expire_logs(&directory, &used)).await;
     }
 
     async fn adopt(&mut self, home: &GatewayHome) -> io::Result<()> {

@@ -7,9 +7,8 @@ use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use wsw_api::NodeId;
-use wsw_api::gateway::log_id;
 use wsw_api::gateway::shim::{Answer, Command, SUBCOMMAND};
+use wsw_api::{NodeId, TaskId};
 use wsw_archive::files;
 use wsw_runtime::GatewayHome;
 use wsw_shim_common::liveness;
@@ -145,9 +144,9 @@ fn prepare(home: &GatewayHome) -> io::Result<()> {
     Ok(())
 }
 
-/// Removes the old access logs of all other hosts than these. Blocking.
-pub(super) fn expire_logs(directory: &Path, hosts: &[String]) {
-    let kept: BTreeSet<String> = hosts.iter().map(|host| log_id(host).to_string()).collect();
+/// Removes the old access logs, except for those that routes use. Blocking.
+pub(super) fn expire_logs(directory: &Path, used: &[TaskId]) {
+    let kept: BTreeSet<String> = used.iter().map(ToString::to_string).collect();
     let age = |path: &Path| {
         path.symlink_metadata()
             .ok()?
@@ -171,6 +170,7 @@ pub(super) fn expire_logs(directory: &Path, hosts: &[String]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wsw_api::gateway::log_id;
 
     #[test]
     fn only_old_logs_of_removed_hosts_expire() {
@@ -189,7 +189,7 @@ mod tests {
                 .unwrap();
             path
         });
-        expire_logs(directory.path(), &["a.org".into()]);
+        expire_logs(directory.path(), &[log_id("a.org")]);
         assert_eq!(files.map(|path| path.exists()), [true, true, false]);
     }
 }

@@ -6,7 +6,7 @@ use super::super::Store;
 use super::{Input, Routes};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::access::{Grant, Kind, Name};
+use wsw_api::access::{Grant, Kind, Name, identity};
 use wsw_api::automation::STACK;
 use wsw_api::gateway::labels::{self, Owner};
 use wsw_api::gateway::route::{Matcher, Route, Rule, Target, Tls};
@@ -213,6 +213,10 @@ impl ServiceRoutes {
         let (routes, warnings) = translator.routes(id, &labels::tls(owner).unwrap_or(Tls::Auto));
         own.routes.extend(routes);
         own.warnings = warnings;
+        let guarded = view.guarded(stack(spec));
+        for route in &mut own.routes {
+            route.stack = guarded.map(|stack| identity(stack, view.generation(stack)));
+        }
         if crate::encoding::size(&own.routes) > MAX_ROUTES_BYTES {
             let why = format!("the routes of one service may take {MAX_ROUTES_BYTES} bytes");
             (own.routes.iter_mut()).for_each(|route| route.disable(why.clone()));
