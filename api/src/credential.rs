@@ -8,7 +8,10 @@
 //! | a registry's login, for every pull, push, lookup, build and plugin | the registry ([`crate::registry`]), and in a stack with grants the repositories of its spec; the registry chooses its token server, and a mirror gets none | `images`: `Session::at` |
 //! | a source's token or deploy key | its repository, and those of `--login-for` | `node`: `build/git` |
 //! | a build's git login | the repository's server, as in BuildKit | the same |
-//! | a backup's secret that the request does not name | the server of the repository that it came with | `planner`: `backups::repository` |
+//! | a backup's secret that the request does not name | the server of the repository that it came with | `planner`: `backups::secret_for`, also for a new place of the swarm |
+//!
+//! The password of the swarm's backups stays on the managers ([`crate::volume::keys`]). A node's own login for S3 is not
+//! used with a secret that has one, and a stack with grants needs such a secret (`planner`: `backups::secret`).
 //!
 //! No request takes a credential along when it is redirected to another origin.
 //!

@@ -125,6 +125,8 @@ pub enum Feature {
     BoundCredentials,
     /// Users that a restore suspends.
     Suspensions,
+    /// Keys of repositories, which workers get in place of the password of the swarm's backups.
+    RepositoryKeys,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -159,7 +161,7 @@ impl Feature {
             | Self::Delivery
             | Self::FrontDoor
             | Self::Standbys => 12,
-            Self::Owners | Self::BoundCredentials | Self::Suspensions => 13,
+            Self::Owners | Self::BoundCredentials | Self::RepositoryKeys | Self::Suspensions => 13,
             Self::Test => 1_000,
         }
     }

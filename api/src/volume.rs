@@ -7,6 +7,7 @@ mod backup;
 mod claim;
 mod copies;
 pub mod data;
+pub mod keys;
 pub mod lease;
 mod moving;
 pub mod settings;
@@ -15,7 +16,7 @@ pub mod transfer;
 
 pub use backup::{
     Backup, BackupProgress, Backups, CANCELLED, Repository, STATE_REPOSITORY, Snapshot,
-    SwarmBackups, credentials, is_credential,
+    SwarmBackups, credentials, has_s3_keys, is_credential,
 };
 pub use claim::{
     ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,

@@ -258,6 +258,95 @@ fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
 
 mod long {
     use super::*;
+    use std::collections::BTreeSet;
+    use std::os::unix::fs::PermissionsExt;
+
+    /// Starts a node whose restic notes each password in the file `passwords` of a directory.
+    fn node_that_notes_passwords(directory: &Path) -> Node {
+        let (program, path) = (directory.join("restic"), directory.display());
+        let script = format!(
+            "#!/bin/sh\necho \"$RESTIC_PASSWORD\" >>{path}/passwords\nPATH=${{PATH#*:}} exec restic \"$@\"\n"
+        );
+        fs::write(&program, script).unwrap();
+        fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+        let search = format!("{path}:{}", std::env::var("PATH").unwrap());
+        Cluster::apart_of(Setup {
+            env: vec![("PATH".into(), search)],
+            ..Setup::default()
+        })
+    }
+
+    #[test]
+    fn a_worker_gets_a_key_for_its_own_volume_only() {
+        require!(Program("restic"));
+        let (notes, place) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let (cluster, worker) = (Cluster::of(0), node_that_notes_passwords(notes.path()));
+        let manager = &cluster.manager;
+        cluster.join(&worker);
+        cluster.wait_states(&["ready"], 2);
+        Workload::Wasm.load([manager, &worker]);
+        let mount = "source=data,volume-label=wsw.volume.backup.pause=1m";
+        Workload::Wasm.create(manager, "db", mount, &["--constraint=node.role==worker"]);
+        worker.wait_starts("data", 1);
+        let restic = |repository: &str, password: &str, arguments: &[&str]| {
+            let mut restic = Command::new("restic");
+            restic.arg("--no-cache").args(arguments);
+            restic.env("RESTIC_REPOSITORY", place.path().join(repository));
+            run(restic.env("RESTIC_PASSWORD", password))
+        };
+        let noted = || {
+            let text = fs::read_to_string(notes.path().join("passwords")).unwrap();
+            BTreeSet::from_iter(text.lines().map(str::to_owned))
+        };
+
+        let rows = worker.volume("data").join("rows");
+        fs::write(&rows, "first").unwrap();
+        set_repository(manager, place.path());
+        manager.line("swarm backup").ok();
+        let dump = ["dump", "latest", "/_data/rows"];
+        assert_eq!(restic("data", PASSWORD, &dump).ok(), "first");
+        let first = noted().pop_first().unwrap();
+        let refusal = restic("_swarm", &first, &["snapshots"]).failed();
+        assert!(refusal.contains("wrong password"), "{refusal}");
+
+        // The key of a new password replaces that of the old one, also for a restore.
+        let file = notes.path().join("new");
+        fs::write(&file, "new").unwrap();
+        let change = [
+            "key",
+            "passwd",
+            "--new-password-file",
+            file.to_str().unwrap(),
+        ];
+        for repository in ["_swarm", "data"] {
+            restic(repository, PASSWORD, &change).ok();
+        }
+        store(manager, "secret", "keys", "new");
+        fs::write(&rows, "second").unwrap();
+        manager.line("volume restore -f data").ok();
+        assert_eq!(fs::read_to_string(&rows).unwrap(), "first");
+        restic("data", &first, &["snapshots"]).failed();
+        manager.line("swarm backup").ok();
+        let all = noted();
+        assert!(all.len() == 2 && !all.contains(PASSWORD) && !all.contains("new"));
+
+        // The password opens a repository that has replaced that of the state, but the state is not written there.
+        fs::remove_dir_all(place.path().join("_swarm")).unwrap();
+        restic("_swarm", "new", &["init"]).ok();
+        let refusal = manager.line("swarm backup").failed();
+        assert!(refusal.contains("may have been replaced"), "{refusal}");
+        assert_eq!(
+            restic("_swarm", "new", &["list", "snapshots", "-q"]).ok(),
+            ""
+        );
+        manager.line("swarm update --backup-to off").ok();
+        let update = format!(
+            "swarm update --backup-secret keys --backup-to {}",
+            place.path().display()
+        );
+        manager.line(&update).ok();
+        manager.line("swarm backup").ok();
+    }
 
     #[test]
     fn faults_of_the_repository_are_problems() {

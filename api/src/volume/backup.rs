@@ -3,15 +3,17 @@
 //! Owns: the shapes, and the effect of the home's report.
 //! Invariant: a claim names the secret of a repository, and never has its content.
 
+use super::keys::RepositoryKey;
 use super::moving::{Failure, cut};
 use crate::id::JobId;
+use crate::payload::PayloadData;
 use crate::time::{Nanos, Time};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Variables of a secret, by their prefixes. Others of restic would run commands or read files.
 const VARIABLES: [&str; 3] = ["AWS_", "RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD"];
-const PASSWORD: &str = "RESTIC_PASSWORD";
+pub(super) const PASSWORD: &str = "RESTIC_PASSWORD";
 /// Name of the repository with the swarm's state. That of a volume begins with a letter or digit.
 pub const STATE_REPOSITORY: &str = "_swarm";
 /// Reason of work that a user has ended.
@@ -51,6 +53,9 @@ pub struct Backups {
     /// Reason why old snapshots were not removed after the last one.
     pub warning: Option<String>,
     pub is_overdue: bool,
+    /// For the backup or restore of the volume that is in progress.
+    #[serde(skip_serializing_if = "RepositoryKey::is_secret")]
+    pub key: RepositoryKey,
 }
 
 /// Backups of the swarm's state and images.
@@ -62,6 +67,10 @@ pub struct SwarmBackups {
     pub checks: Backups,
     /// A user has asked for the backup in progress.
     pub is_requested: bool,
+    /// Key with which the state is written, once a worker has a key of its own. That worker could put a copy of its
+    /// repository in the place of this one. The password would open the copy, but this key does not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<PayloadData>,
 }
 
 /// Backup in progress.
@@ -93,6 +102,14 @@ pub enum BackupProgress {
         warning: Option<String>,
     },
     Failed(String),
+}
+
+impl SwarmBackups {
+    /// Returns its key if that is for the place of this repository, whatever the secret.
+    pub fn key_at(&self, repository: &Repository) -> Option<PayloadData> {
+        let is_same = self.repository.url == repository.url;
+        self.key.clone().filter(|_| is_same)
+    }
 }
 
 impl Backups {
@@ -135,6 +152,12 @@ impl Backups {
 /// True for the name of a variable that [`credentials`] can have.
 pub fn is_credential(name: &str) -> bool {
     name == PASSWORD || VARIABLES.iter().any(|known| name.starts_with(known))
+}
+
+/// True if [`credentials`] have the keys for S3. Without them, restic looks for those of the node.
+pub fn has_s3_keys(credentials: &BTreeMap<String, String>) -> bool {
+    let is_set = |name: &str| credentials.get(name).is_some_and(|it| !it.is_empty());
+    is_set("AWS_ACCESS_KEY_ID") && is_set("AWS_SECRET_ACCESS_KEY")
 }
 
 /// Reads the secret of a repository as environment variables of restic. It has lines `NAME=VALUE`, or

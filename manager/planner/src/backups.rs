@@ -7,14 +7,14 @@ use crate::volumes::{self, Mounted};
 use crate::{Store, kept};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::access::{Kind, Name};
+use wsw_api::access::{Grant, Kind, Name};
 use wsw_api::credential::{Bound, Destination};
 use wsw_api::id::ServiceId;
 use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
 use wsw_api::volume::settings::{self, BackupSettings};
-use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials};
+use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials, has_s3_keys};
 
 pub use crate::store::places::url;
 pub(crate) use crate::store::places::{COPY_OF, secret_name};
@@ -188,8 +188,8 @@ pub fn repository(
 }
 
 /// Returns the secret of a known repository for another place, unless that would give away the login of its server.
-fn secret_for(view: &Store, known: &Repository, url: &str) -> Result<String, String> {
-    let variables = secret(view, known).and_then(|it| credentials(it.reveal()));
+pub(crate) fn secret_for(view: &Store, known: &Repository, url: &str) -> Result<String, String> {
+    let variables = credentials_of(view, &known.secret).and_then(|it| credentials(it.reveal()));
     // A password alone never leaves the node.
     let has_login = variables.is_ok_and(|it| it.len() > 1);
     let Some(server) = Destination::of_backups(url).filter(|_| has_login) else {
@@ -229,10 +229,27 @@ pub fn check_writable(view: &Store, name: &str, repository: &Repository) -> Resu
 
 /// Returns the content of a repository's secret, if it has valid credentials.
 pub fn secret<'a>(view: &'a Store, repository: &Repository) -> Result<&'a PayloadData, String> {
-    credentials_of(view, &repository.secret)
+    let secret = credentials_of(view, &repository.secret)?;
+    let has_keys = credentials(secret.reveal()).is_ok_and(|it| has_s3_keys(&it));
+    match confined_stack(view, repository) {
+        Some(stack) if repository.url.starts_with("s3:") && !has_keys => Err(format!(
+            "secret {} needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, because stack {stack} may use those of the node only with the grant --metadata",
+            repository.secret
+        )),
+        _ => Ok(secret),
+    }
 }
 
-/// The same for a secret by its name.
+/// Returns the stack that has a repository of its own here, if it may not use the credentials of a node.
+fn confined_stack<'a>(view: &'a Store, repository: &Repository) -> Option<&'a str> {
+    let volume = repository.url.rsplit(['/', ':']).next()?;
+    let swarm = view.backup_settings();
+    let is_shared = swarm.to.is_some_and(|to| url(to, volume) == repository.url);
+    let stack = view.guarded(view.owner(&Name::new(Kind::Volume, volume)));
+    stack.filter(|stack| !is_shared && !view.is_granted(stack, &Grant::Metadata))
+}
+
+/// Returns the content of a secret by its name, if it has valid credentials.
 pub(crate) fn credentials_of<'a>(view: &'a Store, name: &str) -> Result<&'a PayloadData, String> {
     let secret = view.payload_by_name(PayloadKind::Secret, name);
     let data = &secret

@@ -19,6 +19,7 @@ pub mod access;
 mod agenda;
 pub mod alerts;
 pub mod autoscale;
+pub mod backup_keys;
 pub mod backups;
 #[cfg(any(test, feature = "checks"))]
 pub mod checks;

@@ -166,6 +166,7 @@ impl Recovery {
             },
             checks: Backups::default(),
             is_requested: false,
+            key: old.key_at(&repository),
             repository,
         };
         let own = [

@@ -11,6 +11,7 @@ pub(crate) mod attachments;
 mod audit;
 mod autolock;
 mod backup;
+mod backup_keys;
 pub(crate) mod build;
 mod buildkit;
 pub(crate) mod checks;

@@ -111,7 +111,7 @@ pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
     }
 }
 
-fn restic(view: &Store, repository: &Repository) -> Result<Restic, String> {
+pub(super) fn restic(view: &Store, repository: &Repository) -> Result<Restic, String> {
     Restic::new(&repository.url, backups::secret(view, repository)?)
 }
 
@@ -138,6 +138,7 @@ async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
         let written = tokio::fs::write(scratch.0.join(name), content).await;
         written.map_err(|error| format!("cannot write to {}: {error}", scratch.0.display()))?;
     }
+    let restic = writer(&node, own, restic).await?;
     let snapshot = restic.back_up(&scratch.0, TOP, Some(&tag), |_| ()).await?;
     let warning = match missing.first_key_value() {
         // Earlier snapshots may have it, so they stay.
@@ -146,6 +147,24 @@ async fn run(node: Arc<Node>, view: Store) -> Result<BackupProgress, String> {
     };
     let warning = warning.as_deref().map(cut);
     Ok(BackupProgress::Done { snapshot, warning })
+}
+
+/// Changes to the [managers' key](SwarmBackups::key) if the repository has one, also since this backup began.
+async fn writer(node: &Node, own: &SwarmBackups, restic: Restic) -> Result<Restic, String> {
+    let view = node.manager().map_err(|error| error.message)?.store();
+    let now = view
+        .swarm_backups()
+        .filter(|it| it.repository == own.repository);
+    let Some(key) = &now.ok_or("it was cancelled")?.key else {
+        return Ok(restic);
+    };
+    let restic = restic.with_key(key);
+    restic.try_key().await.map_err(|why| {
+        format!(
+            "the managers' key does not open the repository of the state, so it may have been replaced. To begin anew, move {STATE_REPOSITORY} away, run wsw swarm update --backup-to off, and set the place again; {why}"
+        )
+    })?;
+    Ok(restic)
 }
 
 /// Refuses to bury the last snapshot of another swarm, or without a user's request one of a second

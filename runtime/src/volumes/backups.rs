@@ -17,6 +17,7 @@ use std::time::Duration;
 use wsw_api::id::JobId;
 use wsw_api::labels::BACKUP_PAUSE;
 use wsw_api::payload::PayloadData;
+use wsw_api::volume::keys::RepositoryKey;
 use wsw_api::volume::{Backup, BackupProgress, CopyState, Repository, Snapshot, VolumeClaim, cut};
 use wsw_archive::mirror::Pass;
 
@@ -126,6 +127,19 @@ impl Volumes {
         Restic::new(&repository.url, &secret)
     }
 
+    /// Creates no repository with a derived key: the user's password would not open it.
+    async fn open_repository(&self, name: &str, restic: &Restic) -> Result<(), String> {
+        let key = self.lock().claims.get(name).map(|claim| claim.backups.key);
+        if key != Some(RepositoryKey::Derived) {
+            return restic.open().await;
+        }
+        restic.unlock().await.map_err(|why| {
+            format!(
+                "its node does not find the repository that the leader has prepared; a place that they do not share needs another password than the swarm's; {why}"
+            )
+        })
+    }
+
     fn report_backup(&self, name: &str, backup: &Backup, progress: BackupProgress) {
         let mut state = self.lock();
         if let Some((_, known)) =
@@ -165,7 +179,7 @@ impl Volumes {
         for (name, backup) in all {
             let open = async {
                 let restic = self.restic(&name, &backup.repository)?;
-                restic.open().await.map(|()| restic)
+                self.open_repository(&name, &restic).await.map(|()| restic)
             };
             match self
                 .while_wanted(|state| state.wants(&name, &backup), open)

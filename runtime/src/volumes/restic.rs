@@ -7,6 +7,7 @@
 
 use serde::Deserialize;
 use std::collections::{BTreeMap, VecDeque};
+use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 use time::OffsetDateTime;
@@ -15,15 +16,18 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::Command;
 use wsw_api::Time;
 use wsw_api::payload::PayloadData;
-use wsw_api::volume::{Snapshot, credentials};
+use wsw_api::volume::{Snapshot, credentials, has_s3_keys};
 use wsw_archive::untrusted::{Kind, Listing};
 
 /// Length of a line of output. The list of snapshots is one line, with 500 bytes for each.
 const MAX_LINE: u64 = 32 << 20;
 /// Last lines of its standard error that an error quotes.
 const ERROR_LINES: usize = 4;
+/// Owner of the keys that [`Restic::add_key`] adds. No account has such a name.
+const KEY_OWNER: &str = "wsw:derived";
 
 /// See the module's documentation.
+#[derive(Clone)]
 pub struct Restic {
     url: String,
     credentials: BTreeMap<String, String>,
@@ -74,6 +78,14 @@ struct Listed {
     tags: Option<Vec<String>>,
 }
 
+/// Element of `key list --json`.
+#[derive(Deserialize)]
+struct Key {
+    id: String,
+    #[serde(rename = "userName")]
+    owner: String,
+}
+
 impl Restic {
     pub fn new(url: &str, secret: &PayloadData) -> Result<Self, String> {
         let credentials =
@@ -84,9 +96,14 @@ impl Restic {
         })
     }
 
-    /// Creates the repository unless it exists, and removes the locks of processes that have died.
+    /// Removes the locks of processes that have died.
+    pub(super) async fn unlock(&self) -> Result<(), String> {
+        self.run(&["unlock"], None, |_| ()).await
+    }
+
+    /// The same, but creates the repository unless it exists.
     pub async fn open(&self) -> Result<(), String> {
-        let Err(error) = self.run(&["unlock"], None, |_| ()).await else {
+        let Err(error) = self.unlock().await else {
             return Ok(());
         };
         // Old versions have no exit code for this. `init` refuses an existing repository.
@@ -101,6 +118,54 @@ impl Restic {
             return Err(format!("there is no directory {}", missing.display()));
         }
         self.run(&["init"], None, |_| ()).await
+    }
+
+    /// Returns the same repository with a key in place of the password.
+    #[must_use]
+    pub fn with_key(mut self, key: &PayloadData) -> Self {
+        let key = String::from_utf8_lossy(key.reveal()).into_owned();
+        self.credentials.insert("RESTIC_PASSWORD".to_owned(), key);
+        self
+    }
+
+    /// Checks that the repository exists, and that the password opens it.
+    pub async fn try_key(&self) -> Result<(), String> {
+        self.run(&["cat", "config", "--no-lock"], None, |_| ())
+            .await
+    }
+
+    /// Adds a key unless the repository has it. It replaces those that were added before, because restic tries
+    /// only 20 keys.
+    pub async fn add_key(&self, key: &PayloadData) -> Result<(), String> {
+        if self.clone().with_key(key).try_key().await.is_ok() {
+            return Ok(());
+        }
+        let mut keys: Option<Vec<Key>> = None;
+        let read = |line: &str| keys = serde_json::from_str(line).ok().or(keys.take());
+        self.run(&["key", "list", "--json", "--no-lock"], None, read)
+            .await?;
+        let keys = keys.ok_or("restic's list of keys cannot be read")?;
+
+        let (input, mut writer) = std::io::pipe().map_err(|error| error.to_string())?;
+        (writer.write_all(key.reveal())).map_err(|error| error.to_string())?;
+        drop(writer);
+        let arguments = [
+            "key",
+            "add",
+            "--user",
+            KEY_OWNER,
+            "--new-password-file=/dev/stdin",
+        ];
+        self.run_with((input.into(), Stdio::null()), &arguments, None, |_| ())
+            .await?;
+
+        for old in keys.iter().filter(|it| it.owner == KEY_OWNER) {
+            // A server may allow no removal.
+            if let Err(reason) = self.run(&["key", "remove", &old.id], None, |_| ()).await {
+                tracing::warn!(reason, "an old key of a repository stays");
+            }
+        }
+        Ok(())
     }
 
     /// Saves `name` in a directory, and returns the id of the snapshot.
@@ -264,7 +329,18 @@ impl Restic {
     /// Reads all files of a snapshot, which verifies their hashes.
     pub async fn read_back(&self, snapshot: &str) -> Result<(), String> {
         let arguments = ["dump", "--no-lock", snapshot, "/"];
-        self.run_to(Stdio::null(), &arguments, None, |_| ()).await
+        self.run_with((Stdio::null(), Stdio::null()), &arguments, None, |_| ())
+            .await
+    }
+
+    /// True if restic gets this variable of the daemon. The daemon's login for S3 is only for a secret without one.
+    fn inherits(&self, name: &str) -> bool {
+        let is_login =
+            name.starts_with("MINIO_") || (name.starts_with("AWS_") && !name.ends_with("_REGION"));
+        match is_login {
+            true => self.url.starts_with("s3:") && !has_s3_keys(&self.credentials),
+            false => !name.starts_with("RESTIC_"),
+        }
     }
 
     /// Runs one command, and passes the lines of its output to `read`.
@@ -274,7 +350,7 @@ impl Restic {
         directory: Option<&Path>,
         read: impl FnMut(&str),
     ) -> Result<(), String> {
-        self.run_to(Stdio::piped(), arguments, directory, read)
+        self.run_with((Stdio::null(), Stdio::piped()), arguments, directory, read)
             .await
     }
 
@@ -282,16 +358,16 @@ impl Restic {
         unsafe_code,
         reason = "the standard library has no safe way to this call"
     )]
-    async fn run_to(
+    async fn run_with(
         &self,
-        output: Stdio,
+        (input, output): (Stdio, Stdio),
         arguments: &[&str],
         directory: Option<&Path>,
         read: impl FnMut(&str),
     ) -> Result<(), String> {
         let mut command = Command::new("restic");
-        let is_own = |name: &std::ffi::OsString| name.as_encoded_bytes().starts_with(b"RESTIC_");
-        for (name, _) in std::env::vars_os().filter(|(name, _)| is_own(name)) {
+        let names = std::env::vars_os().map(|(name, _)| name);
+        for name in names.filter(|name| !self.inherits(&name.to_string_lossy())) {
             command.env_remove(name);
         }
         command
@@ -301,7 +377,7 @@ impl Restic {
             .env("RESTIC_REPOSITORY", &self.url)
             .env("RESTIC_PROGRESS_FPS", "0.2")
             .current_dir(directory.unwrap_or(Path::new("/")))
-            .stdin(Stdio::null())
+            .stdin(input)
             .stdout(output)
             .stderr(Stdio::piped());
         // Without a terminal, ssh asks no questions.
@@ -388,6 +464,22 @@ async fn lines(output: Option<impl AsyncRead + Unpin>, mut read: impl FnMut(&str
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_daemons_login_is_only_for_s3_without_keys() {
+        let keys = "RESTIC_PASSWORD=p\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b";
+        for (url, secret, name, expected) in [
+            ("s3:h/db", "p", "AWS_SESSION_TOKEN", true),
+            ("s3:h/db", keys, "AWS_SESSION_TOKEN", false),
+            ("s3:h/db", keys, "AWS_DEFAULT_REGION", true),
+            ("s3:h/db", keys, "PATH", true),
+            ("sftp:h:db", "p", "MINIO_SECRET_KEY", false),
+            ("s3:h/db", "p", "RESTIC_PASSWORD_FILE", false),
+        ] {
+            let restic = Restic::new(url, &PayloadData::new(secret.into())).unwrap();
+            assert_eq!(restic.inherits(name), expected, "{url} {name}");
+        }
+    }
 
     #[test]
     fn login_is_in_the_url_of_a_rest_server_and_in_no_message() {

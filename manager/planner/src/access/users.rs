@@ -129,6 +129,8 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         | Write::MuteAlerts { .. }
         | Write::BackUpSwarm { .. }
         | Write::EndSwarmBackup { .. }
+        | Write::HandOverVolumeJob { .. }
+        | Write::SetStateKey { .. }
         | Write::AsUser { .. }
         | Write::PutUser { .. }
         | Write::RemoveUser { .. }

@@ -7,6 +7,7 @@
 mod access;
 mod alerts;
 mod automation;
+mod backup_keys;
 mod cluster;
 mod container;
 mod delivery;
@@ -155,6 +156,10 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
         Write::MuteAlerts { name, period } => alerts::mute(view, name, *period, now),
         Write::BackUpSwarm { is_check } => swarm_backups::begin(view, *is_check, now, mint),
         Write::EndSwarmBackup { id, result } => Ok(swarm_backups::end(view, *id, result)),
+        Write::HandOverVolumeJob { id, failures } => {
+            Ok(backup_keys::hand_over(view, *id, failures))
+        }
+        Write::SetStateKey { url, key } => Ok(backup_keys::set_state_key(view, url, key)),
         Write::AsUser { user, write } => {
             access::check_write(view, user, write).and_then(|()| handle(view, write, now, mint))
         }

@@ -35,9 +35,18 @@ pub(super) fn check_labels(view: &Store, old: &Labels, new: &Labels) -> Result<(
         (_, None) => Err(invalid(format!(
             "backups need a secret with the repository's password: set --backup-secret (label {BACKUP_SECRET})"
         ))),
-        (_, Some(secret)) => backups::credentials_of(view, secret)
-            .map(drop)
-            .map_err(|why| invalid(format!("label {BACKUP_SECRET}: {why}"))),
+        (Some(to), Some(secret)) => {
+            backups::credentials_of(view, secret)
+                .map_err(|why| invalid(format!("label {BACKUP_SECRET}: {why}")))?;
+            let kept = backups::state_repository(view).filter(|it| it.secret == secret);
+            let url = backups::url(to, STATE_REPOSITORY);
+            match kept.is_some_and(|kept| backups::secret_for(view, &kept, &url).is_err()) {
+                true => Err(invalid(format!(
+                    "secret {secret} has the login of another server: name a new one with --backup-secret (label {BACKUP_SECRET})"
+                ))),
+                false => Ok(()),
+            }
+        }
     }
 }
 
@@ -111,4 +120,38 @@ pub(super) fn end(view: &Store, id: JobId, result: &BackupProgress) -> Decision 
         own.checks.apply(id, result);
         own
     }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::World;
+
+    #[test]
+    fn a_servers_login_does_not_follow_the_swarm_to_another() {
+        let mut world = World::latest(1);
+        for name in ["login", "new"] {
+            world.create_secret(name, "RESTIC_PASSWORD=p\nAWS_ACCESS_KEY_ID=a", &[]);
+        }
+        world.create_secret("password", "p", &[]);
+        let labels = |to: &str, secret: &str| {
+            Labels::from(
+                [(BACKUP_TO, to), (BACKUP_SECRET, secret)]
+                    .map(|(name, it)| (name.to_owned(), it.to_owned())),
+            )
+        };
+        for (old, to, new, is_accepted) in [
+            ("login", "s3:a.test/other", "login", true),
+            ("login", "s3:b.test/bucket", "login", false),
+            ("login", "s3:b.test/bucket", "new", true),
+            ("password", "s3:b.test/bucket", "password", true),
+        ] {
+            let before = labels("s3:a.test/bucket", old);
+            let mut cluster = (**world.store.cluster().unwrap()).clone();
+            cluster.spec.annotations.labels.clone_from(&before);
+            world.apply(vec![Change::PutCluster(Box::new(cluster))]);
+            let checked = check_labels(&world.store, &before, &labels(to, new));
+            assert_eq!(checked.is_ok(), is_accepted, "{old} {to} {new}");
+        }
+    }
 }

@@ -13,13 +13,13 @@ use super::encoded::Form;
 use super::endpoints::Tables;
 use super::frames::Frames;
 use super::peers::KnownPeers;
+use crate::backup_keys;
 use crate::store::{Store, has_gateway};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NetworkId, NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::network::NetworkAddress;
 use wsw_api::offline::Offline;
-use wsw_api::payload::PayloadKind;
 use wsw_api::session::chunks::{ChunkDigest, MAX_HELD_CHUNKS};
 use wsw_api::session::{AssignedTask, Assignments, MAX_TASKS};
 use wsw_api::task::{DesiredState, Task, TaskState};
@@ -249,6 +249,7 @@ impl AssignmentSet {
         for name in std::mem::take(&mut self.dirty_volumes) {
             match view
                 .volume_claim(&name)
+                .map(backup_keys::dispatched)
                 .filter(|claim| claim.nodes().any(|own| own == node))
             {
                 Some(claim) => {
@@ -266,12 +267,10 @@ impl AssignmentSet {
                             ),
                         )
                     });
-                    let secret = (claim.repository_of(node))
-                        .and_then(|open| view.payload_by_name(PayloadKind::Secret, &open.secret))
-                        .map(|secret| (name, secret.spec.data.clone()));
-                    let bytes = crate::encoding::size(&(claim, &secret, &images));
+                    let secret = backup_keys::credentials(view, node, &claim).map(|it| (name, it));
+                    let bytes = crate::encoding::size(&(&claim, &secret, &images));
                     let frame = frames.for_dependency(bytes);
-                    frame.volumes.push(claim.clone());
+                    frame.volumes.push(claim);
                     frame.volume_secrets.extend(secret);
                     frame.volume_images.extend(images);
                 }

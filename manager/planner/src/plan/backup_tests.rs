@@ -55,14 +55,14 @@ pub(super) fn done() -> BackupProgress {
     }
 }
 
-fn repository() -> Repository {
+pub(super) fn repository() -> Repository {
     Repository {
         url: "/backups/data".into(),
         secret: "keys".into(),
     }
 }
 
-fn restore(world: &mut World, node: u64) {
+pub(super) fn restore(world: &mut World, node: u64) {
     let write = Write::RestoreVolume {
         name: "data".into(),
         node: node_id(node),
@@ -262,7 +262,7 @@ fn restore_needs_no_word_from_a_lost_home() {
 }
 
 /// Gives the swarm itself the settings of [`label`].
-fn schedule_swarm(world: &mut World) {
+pub(super) fn schedule_swarm(world: &mut World) {
     let mut own = crate::fixture::spec("any", 1);
     label(&mut own);
     let mut cluster = (**world.store.cluster().unwrap()).clone();

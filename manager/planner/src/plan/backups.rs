@@ -10,7 +10,7 @@ use super::loops::Input;
 use super::moves::{home_trouble, piece, put};
 use super::work::Work;
 use crate::backups::{self, Configured};
-use crate::{Mint, Store, access};
+use crate::{Mint, Store, access, backup_keys};
 use std::collections::BTreeMap;
 use wsw_api::access::{Kind, Name};
 use wsw_api::automation::Schedule;
@@ -122,7 +122,12 @@ pub(crate) fn request(
     let (id, at) = (JobId::from_bytes(mint()), view.by_wall_clock(now));
     let (all, _) = backups::configured_around(view, vec![&claim.name]);
     let own = all.get(claim.name.as_str());
-    let start = |claim, backup| put(claim, |claim| claim.backups.running = Some(backup));
+    let start = |claim, backup| {
+        put(claim, |claim| {
+            claim.backups.running = Some(backup);
+            claim.backups.key = backup_keys::at_beginning(view, &claim.node);
+        })
+    };
     if let Some(own) = own.filter(|own| own.repository(view).as_ref() == Ok(repository)) {
         let group = all.values().filter(|other| {
             let is_mate = own.slot.is_some() && other.slot == own.slot && !other.settings.is_off;
@@ -190,7 +195,10 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
             if times.attempt <= wall && obstacle(view, claim).is_none() {
                 let id = *id.get_or_insert_with(|| JobId::from_bytes(mint()));
                 match begin(view, volume, id, wall) {
-                    Ok(backup) => new.running = Some(backup),
+                    Ok(backup) => {
+                        new.running = Some(backup);
+                        new.key = backup_keys::at_beginning(view, &claim.node);
+                    }
                     Err(reason) => new.failure = Some(Failure { reason, at: wall }),
                 }
             }

@@ -55,6 +55,8 @@ mod after_tests;
 #[cfg(test)]
 mod backlog_tests;
 #[cfg(test)]
+mod backup_key_tests;
+#[cfg(test)]
 mod backup_tests;
 #[cfg(test)]
 mod claim_tests;

@@ -97,7 +97,8 @@ async fn listed(call: &Call, store: &Store) -> Result<Vec<Snapshot>, ApiError> {
     let secret = backups::secret(store, &repository)
         .map_err(ApiError::invalid)?
         .clone();
-    let node = match reader(call, store)? {
+    let may_read = |node: &NodeId| !wsw_planner::backup_keys::is_withheld(store, node, &repository);
+    let node = match reader(call, store)?.filter(may_read) {
         Some(node) => node,
         None => resolve::node(store, &*call.backend, "self")?.id,
     };

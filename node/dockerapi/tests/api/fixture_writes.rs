@@ -112,6 +112,8 @@ impl Fixture {
             | Write::MuteAlerts { .. }
             | Write::BackUpSwarm { .. }
             | Write::EndSwarmBackup { .. }
+            | Write::HandOverVolumeJob { .. }
+            | Write::SetStateKey { .. }
             | Write::AsUser { .. }
             | Write::PutUser { .. }
             | Write::RemoveUser { .. }

@@ -39,6 +39,7 @@ pub fn all() -> Vec<Form> {
         },
         checks: Backups::default(),
         is_requested: true,
+        key: None,
     };
     let entry = Entry {
         changes: vec![

@@ -11,6 +11,7 @@
 
 mod access;
 mod alerts;
+mod backup_keys;
 mod change_names;
 mod containers;
 mod credentials;
@@ -108,6 +109,7 @@ pub fn all() -> Vec<Form> {
         .chain(suspensions::all())
         .chain(credentials::all())
         .chain(owners::all())
+        .chain(backup_keys::all())
         .collect()
 }
 

@@ -269,6 +269,7 @@ fn backups() -> Vec<Form> {
         }),
         warning: Some("locked".into()),
         is_overdue: true,
+        ..Backups::default()
     };
     let progress = [
         BackupProgress::Sending(9),

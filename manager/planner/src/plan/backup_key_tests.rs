@@ -1,0 +1,151 @@
+//! Tests of the credentials that go to nodes and servers for backups.
+
+use super::backup_tests::{backups, done, end, repository, restore, schedule_swarm};
+use super::claim_tests::database;
+use crate::backup_keys;
+use crate::fixture::{World, node_id};
+use wsw_api::access::Grant;
+use wsw_api::control::Write;
+use wsw_api::entry::Change;
+use wsw_api::payload::PayloadData;
+use wsw_api::spec::NodeRole;
+use wsw_api::volume::{Repository, keys};
+
+/// The database on a worker, in a swarm that has saved its state with the password `word`.
+fn saved() -> World {
+    let (mut world, _) = database();
+    world.create_secret("keys", "word", &[]);
+    schedule_swarm(&mut world);
+    let state = world.store.swarm_backups().unwrap().saves.running.clone();
+    let (id, result) = (state.unwrap().id, done());
+    world.write(Write::EndSwarmBackup { id, result }).unwrap();
+    world
+}
+
+fn back_up(world: &mut World, secret: &str) {
+    let (name, mut repository) = ("data".into(), repository());
+    secret.clone_into(&mut repository.secret);
+    let write = Write::BackUpVolume { name, repository };
+    world.write(write).unwrap();
+}
+
+fn hand_over(world: &mut World, failure: Option<&str>) {
+    let id = *backup_keys::awaited(&world.store).keys().next().unwrap();
+    let failures = failure.map(|it| ("data".to_owned(), it.to_owned()));
+    let failures = failures.into_iter().collect();
+    let write = Write::HandOverVolumeJob { id, failures };
+    world.write(write).unwrap();
+    world.settle();
+}
+
+/// Returns whether a node hears of a job, and the password that it gets.
+fn sent(world: &World, node: u64) -> (bool, Option<String>) {
+    let claim = backup_keys::dispatched(world.store.volume_claim("data").unwrap());
+    let secret = backup_keys::credentials(&world.store, node_id(node), &claim);
+    (
+        claim.repository_of(node_id(node)).is_some(),
+        secret.as_ref().and_then(keys::password),
+    )
+}
+
+fn derived() -> (bool, Option<String>) {
+    let key = keys::derived_key("", "word", &repository().url);
+    (true, keys::password(&key))
+}
+
+#[test]
+fn a_worker_gets_a_derived_key_in_place_of_the_swarms_password_under_any_name() {
+    let mut world = saved();
+    world.create_secret("same", "RESTIC_PASSWORD=word", &[]);
+    world.create_secret("own", "other", &[]);
+    for (secret, expected) in [
+        ("keys", derived()),
+        ("same", derived()),
+        ("own", (true, Some("other".into()))),
+    ] {
+        back_up(&mut world, secret);
+        assert_eq!(sent(&world, 1), (false, None), "{secret}");
+        hand_over(&mut world, None);
+        assert_eq!(sent(&world, 1), expected, "{secret}");
+        assert_eq!(sent(&world, 2), (false, None), "{secret}");
+        end(&mut world, done());
+    }
+    restore(&mut world, 2);
+    assert_eq!(sent(&world, 2), (false, None));
+    hand_over(&mut world, None);
+    assert_eq!(
+        (sent(&world, 1), sent(&world, 2)),
+        ((false, None), derived())
+    );
+}
+
+#[test]
+fn a_job_fails_if_the_leader_cannot_add_its_key() {
+    let mut world = saved();
+    back_up(&mut world, "keys");
+    hand_over(&mut world, Some("no route"));
+    assert_eq!(backups(&world).failure.unwrap().reason, "no route");
+    restore(&mut world, 2);
+    hand_over(&mut world, Some("no route"));
+    let claim = world.store.volume_claim("data").unwrap();
+    assert_eq!(claim.failed_move.as_ref().unwrap().reason, "no route");
+    assert!(backup_keys::awaited(&world.store).is_empty());
+}
+
+#[test]
+fn a_manager_gets_the_password_until_it_is_demoted() {
+    let mut world = saved();
+    world.set_node(1, |node| node.spec.role = NodeRole::Manager);
+    back_up(&mut world, "keys");
+    assert_eq!(sent(&world, 1), (true, Some("word".into())));
+    world.set_node(1, |node| node.spec.role = NodeRole::Worker);
+    assert_eq!(sent(&world, 1), (true, None));
+}
+
+#[test]
+fn the_state_keeps_its_first_key_when_the_secret_changes() {
+    let mut world = saved();
+    let data = |text: &str| PayloadData::new(text.into());
+    for (url, key) in [
+        ("/other/_swarm", "elsewhere"),
+        ("/backups/_swarm", "first"),
+        ("/backups/_swarm", "second"),
+    ] {
+        let (url, key) = (url.into(), data(key));
+        world.write(Write::SetStateKey { url, key }).unwrap();
+    }
+    world.create_secret("new", "other", &[]);
+    let mut cluster = (**world.store.cluster().unwrap()).clone();
+    let labels = &mut cluster.spec.annotations.labels;
+    labels.insert(wsw_api::labels::BACKUP_SECRET.into(), "new".into());
+    world.apply(vec![Change::PutCluster(Box::new(cluster))]);
+    world.settle();
+    let own = world.store.swarm_backups().unwrap();
+    assert_eq!(own.repository.secret, "new");
+    assert_eq!(own.key, Some(data("first")));
+}
+
+#[test]
+fn a_stack_uses_the_nodes_login_for_s3_only_with_a_grant() {
+    let mut world = World::latest(1);
+    let grant = |world: &mut World, flag: &str, value: &str| {
+        let (stack, remove) = ("shop".into(), Vec::new());
+        let add = vec![Grant::parse(flag, value).unwrap()];
+        let write = Write::ChangeGrants { stack, add, remove };
+        world.write(write).unwrap();
+    };
+    grant(&mut world, "own", "volume:shop_db");
+    world.create_secret("password", "p", &[]);
+    let login = "RESTIC_PASSWORD=p\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b";
+    world.create_secret("login", login, &[]);
+    let is_usable = |world: &World, url: &str, secret: &str| {
+        let (url, secret) = (url.into(), secret.into());
+        crate::backups::secret(&world.store, &Repository { url, secret }).is_ok()
+    };
+    assert!(!is_usable(&world, "s3:h/b/shop_db", "password"));
+    assert!(is_usable(&world, "s3:h/b/shop_db", "login"));
+    assert!(is_usable(&world, "s3:h/b/ledger", "password"));
+    assert!(is_usable(&world, "/b/shop_db", "password"));
+    grant(&mut world, "metadata", "");
+    assert!(is_usable(&world, "s3:h/b/shop_db", "password"));
+}

@@ -1,0 +1,102 @@
+//! The leader's preparation of the repositories that workers are to open.
+//!
+//! Owns: the order of the steps. The state gets its key before any worker gets one.
+//! Never: decides which node gets which key (`wsw_planner::backup_keys`).
+
+use super::swarm_backups::restic;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, Semaphore};
+use tokio_util::task::AbortOnDropHandle;
+use wsw_api::control::Write;
+use wsw_api::id::JobId;
+use wsw_api::volume::cut;
+use wsw_manager::Manager;
+use wsw_planner::Store;
+use wsw_planner::backup_keys::{self, Awaited};
+
+/// Interval of checks for jobs that wait.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Repositories that are prepared at a time. For each, restic takes a CPU and 60 MB to try a key.
+const MAX_PREPARED: usize = 4;
+
+struct Leader {
+    manager: Manager,
+    turns: Semaphore,
+    /// Held while the state gets its key.
+    state: Mutex<()>,
+}
+
+/// Prepares the jobs that wait, whenever this manager leads. Runs until it is dropped.
+pub(super) async fn keep(manager: Manager) {
+    let mut applied = manager.applied();
+    let leader = Arc::new(Leader {
+        manager,
+        turns: Semaphore::new(MAX_PREPARED),
+        state: Mutex::new(()),
+    });
+    let mut running = BTreeMap::<JobId, AbortOnDropHandle<()>>::new();
+    loop {
+        tokio::time::sleep(CHECK_INTERVAL).await;
+        applied.mark_unchanged();
+        let waiting =
+            BTreeSet::from_iter(backup_keys::awaited(&leader.manager.store()).into_keys());
+        let leads = leader.manager.leads();
+        running.retain(|id, task| leads && waiting.contains(id) && !task.is_finished());
+        for id in waiting.iter().copied().filter(|_| leads) {
+            let start = || AbortOnDropHandle::new(tokio::spawn(leader.clone().hand_over(id)));
+            running.entry(id).or_insert_with(start);
+        }
+        if waiting.is_empty() && applied.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Leader {
+    /// Adds the keys of one job, and lets its node begin.
+    async fn hand_over(self: Arc<Self>, id: JobId) {
+        let (view, mut failures) = (self.manager.store(), BTreeMap::new());
+        let volumes = backup_keys::awaited(&view).remove(&id).unwrap_or_default();
+        for volume in volumes {
+            if backup_keys::is_withheld(&view, &volume.node, volume.repository)
+                && let Err(why) = Box::pin(self.prepare(&view, volume)).await
+            {
+                let reason = format!(
+                    "workers do not get the password of the swarm's backups, and the leader cannot add a key for this one: {why}"
+                );
+                failures.insert(volume.claim.name.clone(), cut(&reason));
+            }
+        }
+        let write = Write::HandOverVolumeJob { id, failures };
+        if let Err(error) = self.manager.write(write).await {
+            tracing::debug!(%error, "a backup or restore will be prepared again");
+        }
+    }
+
+    async fn prepare(&self, view: &Store, volume: Awaited<'_>) -> Result<(), String> {
+        self.add_state_key().await?;
+        let _turn = self.turns.acquire().await;
+        let restic = restic(view, volume.repository)?;
+        // This also shows that the user's password still opens the repository.
+        if !volume.is_restore {
+            restic.open().await?;
+        }
+        let key = backup_keys::derived(view, volume.repository)?;
+        restic.add_key(&key).await
+    }
+
+    async fn add_state_key(&self) -> Result<(), String> {
+        let _alone = self.state.lock().await;
+        let view = self.manager.store();
+        let Some(own) = backup_keys::state_without_key(&view) else {
+            return Ok(());
+        };
+        let key = backup_keys::derived(&view, &own.repository)?;
+        restic(&view, &own.repository)?.add_key(&key).await?;
+        let url = own.repository.url.clone();
+        let written = self.manager.write(Write::SetStateKey { url, key }).await;
+        written.map(drop).map_err(|error| error.message)
+    }
+}
