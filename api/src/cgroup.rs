@@ -1,10 +1,10 @@
 //! Limits of containers that a node's kernel lacks.
 //!
 //! Owns: discarding them from settings, and the warnings, which begin as Docker's do. A container
-//! runs without such a limit; the runtime would refuse to start it.
+//! runs without such a limit; the runtime would refuse to start it. As in Docker, only `--cpus` is refused.
 
+use crate::error::{Error, Result};
 use crate::problem::Warning;
-
 use crate::spec::Resources;
 use crate::standalone::{DeviceLimitKind, HostOptions, ResourceUpdate};
 
@@ -40,6 +40,17 @@ impl Discarded {
 }
 
 impl MissingLimits {
+    /// Refuses a number of CPUs that the kernel cannot keep a container to.
+    pub fn check_cpus(self, nano_cpus: u64) -> Result<()> {
+        match self.cpu_quota && nano_cpus > 0 {
+            // Error text of moby.
+            true => Err(Error::invalid(
+                "NanoCPUs can not be set, as your kernel does not support CPU CFS scheduler or the cgroup is not mounted",
+            )),
+            false => Ok(()),
+        }
+    }
+
     /// Removes the missing limits from a container's settings. Returns a warning for each.
     pub fn discard(self, limits: &mut Resources, host: &mut HostOptions) -> Vec<String> {
         let mut all = Discarded::default();
@@ -148,5 +159,34 @@ impl MissingLimits {
                 Warning::new(format!("No {name} support: containers run without it"), fix)
             })
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_number_of_cpus_is_refused() {
+        let missing = MissingLimits {
+            cpu_quota: true,
+            ..MissingLimits::default()
+        };
+        assert!(
+            missing
+                .check_cpus(1)
+                .unwrap_err()
+                .message
+                .contains("NanoCPUs")
+        );
+        missing.check_cpus(0).unwrap();
+        MissingLimits::default().check_cpus(1).unwrap();
+
+        let mut host = HostOptions {
+            cpu_quota: 50_000,
+            ..HostOptions::default()
+        };
+        let warnings = missing.discard(&mut Resources::default(), &mut host);
+        assert_eq!((warnings.len(), host.cpu_quota), (1, 0));
     }
 }

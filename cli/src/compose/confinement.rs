@@ -1,4 +1,4 @@
-//! Keys that Docker's stacks ignore, although they confine a service.
+//! Keys that Docker's stacks ignore, although they confine a service or size its memory.
 //!
 //! Invariant: each of them is applied or refused. Keys that would give a service more, such as `privileged`, stay
 //! ignored, as under Docker.
@@ -6,7 +6,7 @@
 use serde_json::{Value, json};
 use wsw_api::{
     host_labels::SERVICE,
-    labels::{CGROUPNS, IPC, NETWORK_MODE, TMPFS},
+    labels::{CGROUPNS, IPC, NETWORK_MODE, SHM_SIZE, TMPFS},
     standalone::read_tmpfs,
 };
 
@@ -32,6 +32,7 @@ pub(super) fn apply(namespace: Namespace<'_>, service: &mut Value) -> Result<(),
             set_label(service, name, value).map_err(|why| format!("{key}: {why}"))?;
         }
     }
+    shared_memory(service).map_err(|why| format!("shm_size: {why}"))?;
     network(namespace, service).map_err(|why| format!("network_mode: {why}"))?;
     security(service).map_err(|why| format!("security_opt: {why}"))?;
 
@@ -61,6 +62,20 @@ pub fn set_label(service: &mut Value, name: &str, value: &str) -> Result<(), Str
     }
     *label = value.into();
     Ok(())
+}
+
+/// PostgreSQL's parallel queries fail in a `/dev/shm` that is smaller than the file says.
+fn shared_memory(service: &mut Value) -> Result<(), String> {
+    let size = match take(service, "shm_size") {
+        Value::Null => return Ok(()),
+        Value::String(text) => text,
+        number => number.to_string(),
+    };
+    match wsw_api::values::size(&size) {
+        Some(0) => Ok(()),
+        Some(_) => set_label(service, SHM_SIZE, &size),
+        None => Err("use a size such as 256m".into()),
+    }
 }
 
 fn network(namespace: Namespace<'_>, service: &mut Value) -> Result<(), String> {
@@ -181,6 +196,11 @@ mod tests {
                 container("Privileges/NoNewPrivileges"),
                 json!(true),
             ),
+            (
+                "shm_size: 1gb",
+                container("Labels/wsw.shm-size"),
+                json!("1gb"),
+            ),
             ("ipc: none", container("Labels/wsw.ipc"), json!("none")),
             ("ipc: host", container("Labels/wsw.ipc"), Value::Null),
             (
@@ -208,6 +228,7 @@ mod tests {
         for keys in [
             "cgroup_parent: small",
             "userns_mode: keep-id",
+            "shm_size: much",
             "network_mode: 'container:vpn'",
             "security_opt: ['apparmor=strict']",
             "security_opt: ['seccomp:strict.json']",

@@ -47,7 +47,7 @@ use super::{
 
 /// Keys that a stack does not support: reported and ignored, unless [`confinement`] has dealt with them.
 /// `network_mode` may be `host`.
-const UNSUPPORTED: [&str; 16] = [
+const UNSUPPORTED: [&str; 15] = [
     "build",
     "cgroup_parent",
     "cgroupns_mode",
@@ -62,7 +62,6 @@ const UNSUPPORTED: [&str; 16] = [
     "privileged",
     "restart",
     "security_opt",
-    "shm_size",
     "userns_mode",
 ];
 const DEPRECATED: [(&str, &str); 2] = [

@@ -50,6 +50,7 @@ impl ContainerStore for DaemonBackend {
             mounted.push(image);
         }
         let missing = self.missing_limits(image.digest());
+        missing.check_cpus(settings.spec.resources.limits.nano_cpus)?;
         let warnings = missing.discard(&mut settings.spec.resources.limits, &mut settings.host);
         self.node.runtime.inherit_volumes(&mut settings).await?;
         let containers = self.node.standalones.clone();
@@ -177,6 +178,7 @@ impl ContainerStore for DaemonBackend {
             .task(id)
             .and_then(|task| task.standalone);
         let missing = self.missing_limits(&record.ok_or_else(|| gone(id))?.image);
+        missing.check_cpus(update.nano_cpus.unwrap_or_default())?;
         let warnings = missing.discard_update(&mut update);
         let [cpus, mems] = [&update.cpuset_cpus, &update.cpuset_mems].map(Option::as_deref);
         super::cpusets::check(cpus.unwrap_or_default(), mems.unwrap_or_default())?;
