@@ -390,6 +390,25 @@ fn restore_swarm(it: &mut Operator) {
         WAIT_TIMEOUT,
     )
     .ok();
+    confirm(it);
+}
+
+/// Ends the suspensions of a restore one by one. The stack's user changes nothing before it and its stack are
+/// confirmed.
+fn confirm(it: &mut Operator) {
+    let mut names = ["user:ana", "stack:app", "node:*"];
+    names.rotate_left(it.dice.below(3));
+    for (done, name) in names.iter().enumerate() {
+        if names[done..] != ["node:*"] {
+            until("the refusal of a suspended user", || {
+                let run = it.wsw("stack rm app");
+                assert_ne!(run.code, 0, "{run}");
+                (run.err.contains("is suspended").then_some(())).ok_or(run.err)
+            });
+        }
+        it.type_on(0, &format!("swarm confirm {name}"), WAIT_TIMEOUT)
+            .ok();
+    }
     it.type_on(0, "swarm confirm --all", WAIT_TIMEOUT).ok();
 }
 

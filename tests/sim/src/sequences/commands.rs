@@ -23,6 +23,8 @@ use wsw_planner::{Autoscale, Store};
 /// Name, weight and effect.
 pub type Command = (&'static str, usize, fn(&mut Operator) -> Answer);
 
+pub const CONFIRM: Command = ("swarm confirm", 1, Operator::confirm);
+
 pub const COMMANDS: &[Command] = &[
     ("deploy", 4, |it| it.edit(|_| {})),
     ("deploy a rename", 6, |it| it.edit(Project::rename)),
@@ -52,6 +54,7 @@ pub const COMMANDS: &[Command] = &[
     ("swarm leave, join", 3, Operator::leave_and_join),
     ("swarm backup", 3, Operator::back_up_swarm),
     ("swarm restore", 3, Operator::restore_swarm),
+    CONFIRM,
     ("volume prune", 5, Operator::prune),
     ("volume move", 5, Operator::move_volume),
     ("volume cancel", 1, Operator::cancel),
@@ -115,6 +118,7 @@ impl Operator {
         });
         let kind = PayloadKind::Secret;
         assert_eq!(swarm.write(Write::CreatePayload { kind, spec }), Ok(()));
+        swarm.add_user();
         let mut project = Project::default();
         project.add();
         Self {
@@ -331,6 +335,12 @@ impl Operator {
         let backup = self.backup.clone().ok_or("there is no backup")?;
         self.swarm.restore(backup);
         Ok(())
+    }
+
+    fn confirm(&mut self) -> Answer {
+        let name = self.swarm.unconfirmed.choose();
+        self.arguments.push(name.clone());
+        self.swarm.confirm(&name)
     }
 
     fn prune(&mut self) -> Answer {

@@ -1,6 +1,7 @@
 //! An operator who types random commands, one sequence for each seed. None may lose data.
 //!
-//! Owns: the order of commands, faults and pauses. The checks are those of `volumes.rs` and `writers.rs`.
+//! Owns: the order of commands, faults and pauses. The checks are those of `volumes.rs`, `writers.rs` and
+//! `suspensions.rs`.
 //!
 //! `WSW_SIM_SEED=7 cargo test -p wsw-sim -- --nocapture sequences::replay` plays one and prints its events.
 //! `WSW_SIM_FIRST=1 WSW_SIM_SEQUENCES=5000 cargo test -p wsw-sim -- sequences::commands` plays a range.
@@ -8,6 +9,7 @@
 mod commands;
 mod moves;
 mod project;
+mod suspensions;
 mod swarm;
 
 use crate::bugs::Bug;
@@ -15,7 +17,7 @@ use crate::chance;
 use crate::checks::caught;
 use crate::runtime::block_on;
 use crate::seeds::number;
-use commands::{COMMANDS, Command, FAULTS, Operator};
+use commands::{COMMANDS, CONFIRM, Command, FAULTS, Operator};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use swarm::Swarm;
@@ -71,6 +73,7 @@ impl Sequence<'_> {
         }
         self.lines.push(line);
         operator.swarm.wait(pause).await;
+        operator.swarm.check_user();
         operator.swarm.checks.offence().map_or(Ok(()), Err)
     }
 
@@ -86,6 +89,11 @@ impl Sequence<'_> {
             }
             let last = Duration::from_secs(if left == 0 { 15 } else { 0 });
             self.step(choose(COMMANDS), pause().max(last)).await?;
+            // A suspended swarm does little, so its operator confirms sooner than the weights say.
+            while !self.operator.swarm.unconfirmed.is_empty() && (left == 0 || chance::below(3) > 0)
+            {
+                self.step(CONFIRM, pause().max(last)).await?;
+            }
         }
         Ok(())
     }

@@ -4,6 +4,7 @@
 //! Owns: the leader's loop without Raft, and the links of the nodes.
 //! Invariant: frames travel at ticks only; tasks take several steps between two of them.
 
+use super::suspensions::Unconfirmed;
 use crate::bugs::Bug;
 use crate::checks::Checks;
 use crate::host::{self, now};
@@ -21,6 +22,7 @@ use wsw_api::object::{Cluster, Meta};
 use wsw_api::session::{Assignments, Goodbye, WorkerFrame};
 use wsw_api::spec::{Availability, ClusterSpec, NodeRole};
 use wsw_api::trust::JoinTokens;
+use wsw_planner::control::suspensions;
 use wsw_planner::{Agenda, ChangeSet, Draft, Sessions, Store, restore};
 
 pub const HOSTS: usize = 3;
@@ -81,6 +83,7 @@ pub struct Swarm {
     pub changes: Vec<Change>,
     /// Prints the tasks and claims whenever they change.
     pub is_loud: bool,
+    pub unconfirmed: Unconfirmed,
     agenda: Agenda,
     sessions: Sessions,
 }
@@ -95,6 +98,7 @@ impl Swarm {
             bug,
             changes: Vec::new(),
             is_loud: false,
+            unconfirmed: Unconfirmed::default(),
             agenda: Agenda::new(),
             sessions: Sessions::default(),
         };
@@ -120,13 +124,21 @@ impl Swarm {
 
     /// Replaces the state by a backup. Its manager is none of the hosts.
     pub fn restore(&mut self, backup: Store) {
-        self.store = backup;
-        let entry = Entry {
-            time: self.store.time(),
-            changes: restore::first_changes(&self.store, NodeId::default()),
-            ..Entry::default()
+        let (manager, token) = (NodeId::default(), |_: &str| Ok::<_, ()>(String::new()));
+        let apply = |store: &mut Store, changes| {
+            let entry = Entry {
+                time: store.time(),
+                changes,
+                ..Entry::default()
+            };
+            store.apply(store.index() + 1, &entry);
         };
-        self.store.apply(self.store.index() + 1, &entry);
+        self.store = backup;
+        let first = restore::first_changes(&self.store, manager);
+        apply(&mut self.store, first);
+        let suspended = suspensions::suspend(&self.store, manager, LATEST_LEVEL, token);
+        apply(&mut self.store, suspended.unwrap());
+        self.unconfirmed = Unconfirmed::after_restore(&self.store);
         (self.hosts.iter_mut()).for_each(|host| host.is_unheard = true);
         self.elect();
     }
@@ -234,7 +246,11 @@ impl Swarm {
         let description = Arc::new(worker::description(number));
         let mint = &mut chance::id;
         let hello = (self.sessions).hello(view, node, boot, &description, &addr, now(), mint);
-        let welcome = hello.unwrap();
+        self.unconfirmed
+            .check_node(node, hello.is_ok(), &self.checks);
+        let Ok(welcome) = hello else {
+            return self.checks.volumes.set_apart(node, true);
+        };
         self.changes.extend(welcome.changes);
         host.session = Some(welcome.session);
         host.tasks.begin();
