@@ -64,7 +64,21 @@ mod tests {
     use wsw_api::automation::STACK;
     use wsw_api::control::{Rollback, Write};
     use wsw_api::credential::Destination;
+    use wsw_api::id::ServiceId;
     use wsw_api::registry::{AuthFrom, RegistryAuth, ServiceAuth};
+    use wsw_api::spec::ServiceSpec;
+
+    fn update_without_login(world: &mut World, id: ServiceId, spec: Box<ServiceSpec>) {
+        let write = Box::new(Write::UpdateService {
+            id,
+            version: world.store.service(&id).unwrap().meta.version,
+            spec,
+            rollback: Rollback::No,
+            is_scaling: false,
+        });
+        let (auth, from) = (None, AuthFrom::Spec);
+        (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
+    }
 
     #[test]
     fn a_stored_login_without_a_server_stays_with_its_registry() {
@@ -84,15 +98,7 @@ mod tests {
         snapshot.auths = vec![(id, ServiceAuth { current, previous }.into())];
         world.store = crate::Store::from_snapshot(snapshot).unwrap();
         for image in ["b.test/web", "c.test/web"] {
-            let write = Box::new(Write::UpdateService {
-                id,
-                version: world.store.service(&id).unwrap().meta.version,
-                spec: with_image(image),
-                rollback: Rollback::No,
-                is_scaling: false,
-            });
-            let (auth, from) = (None, AuthFrom::Spec);
-            (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
+            update_without_login(&mut world, id, with_image(image));
             let row = world.store.registry_auth(&id).unwrap();
             for login in [row.current, row.previous] {
                 assert_eq!(login.unwrap().server().unwrap(), "a.test");
@@ -119,15 +125,7 @@ mod tests {
         (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
         let id = world.store.service_by_name("shop_web").unwrap().id;
         for (image, is_sent) in [("a.test/pay:1", false), ("a.test/shop:2", true)] {
-            let write = Box::new(Write::UpdateService {
-                id,
-                version: world.store.service(&id).unwrap().meta.version,
-                spec: with_image(image),
-                rollback: Rollback::No,
-                is_scaling: false,
-            });
-            let auth = None;
-            (world.write(Write::WithRegistryAuth { write, auth, from })).unwrap();
+            update_without_login(&mut world, id, with_image(image));
             let stored = world.store.registry_auth(&id).unwrap().current.unwrap();
             let login = stored.login().unwrap();
             let found = login.reveal_to(&Destination::of_image(image));
