@@ -35,6 +35,7 @@ mod layers;
 mod layout;
 mod limits;
 mod module_search;
+mod notes;
 mod progress;
 mod registry;
 mod snapshots;

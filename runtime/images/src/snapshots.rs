@@ -6,6 +6,7 @@
 //! diff id or is the directory that the layer was made of, because it is renamed last; two tasks that
 //! need a layer unpack it once. A layer is removed with the last image that needs it, and an
 //! interrupted one at the next start.
+//! A diff id is only a claim of an image's author, so a directory is given to an image whose own blob unpacks to it.
 
 use crate::archive::unreadable;
 use crate::blobs::Blobs;
@@ -14,6 +15,7 @@ use crate::digest::Hash;
 use crate::index::Index;
 use crate::layers::unpack::LayerUnpacker;
 use crate::limits::MAX_UNPACKED_LAYER;
+use crate::notes::Note;
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +25,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::image::Image;
+use wsw_api::reference::is_digest;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 use wsw_archive::{MAX_LAYER_ENTRIES, TarReader};
@@ -80,21 +83,42 @@ impl Snapshots {
     ) -> Result<Vec<PathBuf>> {
         let mut directories: Vec<PathBuf> = Vec::new();
         for ((layer, diff), chain) in layers.iter().zip(diff_ids).zip(chains(diff_ids)) {
-            let path = self.directory.join(&chain);
-            if !path.is_dir() {
-                let below = directories.iter().rev().cloned().collect::<Vec<_>>();
-                self.make_once(&chain, |temp| {
-                    unpack(temp, &blobs.path(layer), diff, &below)
-                })
-                .map_err(|error| match error {
-                    Error::Invalid(text) => Error::Invalid(format!("layer {layer}: {text}")),
-                    Error::Temporary(text) => Error::Temporary(format!("layer {layer}: {text}")),
-                    other => other,
-                })?;
-            }
-            directories.push(path);
+            let path = self.ensure_layer(&blobs.path(layer), diff, &chain, &directories);
+            directories.push(path.map_err(|error| match error {
+                Error::Invalid(text) => Error::Invalid(format!("layer {layer}: {text}")),
+                Error::Temporary(text) => Error::Temporary(format!("layer {layer}: {text}")),
+                other => other,
+            })?);
         }
         Ok(directories)
+    }
+
+    /// Returns the directory of one layer above those in `lower`. Its blob is compared with its diff id once.
+    fn ensure_layer(
+        &self,
+        blob: &Path,
+        diff: &str,
+        chain: &str,
+        lower: &[PathBuf],
+    ) -> Result<PathBuf> {
+        // The name of the lowest directory is a part of it.
+        if !is_digest(diff) {
+            return Err(Error::Invalid(format!(
+                "its diff id {diff:?} in the image's configuration is no digest"
+            )));
+        }
+        let (path, mut is_unpacked) = (self.directory.join(chain), false);
+        if !path.is_dir() {
+            let below = lower.iter().rev().cloned().collect::<Vec<_>>();
+            self.make_once(chain, |temp| {
+                is_unpacked = true;
+                unpack(temp, blob, diff, &below)
+            })?;
+        }
+        if !is_unpacked && Note::DiffId.read(blob).as_deref() != Some(diff) {
+            HashReader::open(blob, diff)?.verify(blob, diff)?;
+        }
+        Ok(path)
     }
 
     /// Takes over the writable directory from which the topmost of these layers was made, which needs
@@ -227,33 +251,47 @@ fn unpack(directory: &Path, blob: &Path, diff: &str, below: &[PathBuf]) -> Resul
     let root = root.map_err(|e| Error::io("open the layer's directory", &e.into()))?;
     rustix::fs::fchmod(&root, rustix::fs::Mode::from_raw_mode(0o755))
         .map_err(|e| Error::io("open the layer's directory", &e.into()))?;
-    let file = File::open(blob).map_err(|e| Error::io("read the layer", &e))?;
-    let mut reader = HashReader {
-        reader: decompressed_up_to(file, MAX_UNPACKED_LAYER).map_err(unreadable)?,
-        hash: Hash::like(diff),
-    };
+    let mut reader = HashReader::open(blob, diff)?;
     let mut unpacker = LayerUnpacker::open(directory, below)?;
     let mut entries = TarReader::new(&mut reader, MAX_LAYER_ENTRIES).allow_unpadded_end();
     while let Some(mut entry) = entries.next_entry()? {
         unpacker.add(&mut entry)?;
     }
-    // The layer's digest includes the bytes after the archive's end.
-    io::copy(&mut reader, &mut io::sink()).map_err(unreadable)?;
-    let found = reader.hash.finish();
-    if found != diff {
-        return Err(Error::Invalid(format!(
-            "it unpacks to {found}; the image's configuration says {diff}"
-        )));
-    }
+    reader.verify(blob, diff)?;
     unpacker.finish()
 }
 
-struct HashReader<R> {
-    reader: R,
+/// The uncompressed content of a layer.
+struct HashReader {
+    reader: Box<dyn Read>,
     hash: Hash,
 }
 
-impl<R: Read> Read for HashReader<R> {
+impl HashReader {
+    fn open(blob: &Path, diff: &str) -> Result<Self> {
+        let file = File::open(blob).map_err(|e| Error::io("read the layer", &e))?;
+        Ok(Self {
+            reader: Box::new(decompressed_up_to(file, MAX_UNPACKED_LAYER).map_err(unreadable)?),
+            hash: Hash::like(diff),
+        })
+    }
+
+    /// Reads the rest, compares the whole with the diff id, and notes the result.
+    fn verify(mut self, blob: &Path, diff: &str) -> Result<()> {
+        // The layer's digest includes the bytes after the archive's end.
+        io::copy(&mut self, &mut io::sink()).map_err(unreadable)?;
+        let found = self.hash.finish();
+        if found != diff {
+            return Err(Error::Invalid(format!(
+                "it unpacks to {found}; the image's configuration says {diff}"
+            )));
+        }
+        Note::DiffId.write(blob, diff);
+        Ok(())
+    }
+}
+
+impl Read for HashReader {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         let read = self.reader.read(buf)?;
         self.hash.update(buf.get(..read).unwrap_or_default());

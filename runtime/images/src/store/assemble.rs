@@ -15,6 +15,7 @@ use crate::layers::written::WrittenDirectory;
 use crate::layout::{
     ArchiveImage, MAX_LAYERS, OCI_CONFIG, OCI_LAYER, OCI_LAYER_GZIP, OCI_MANIFEST, parse,
 };
+use crate::notes::Note;
 use crate::staging::{StagedFile, StagingArea};
 use oci_spec::image::ImageManifest;
 use serde_json::{Value, json};
@@ -149,6 +150,7 @@ impl Images {
         let (key, blobs) = (key.to_owned(), self.blobs().clone());
         self.keep(move |index| {
             let NewLayer { area, path, layer } = new;
+            Note::DiffId.write(&path, &layer.diff_id);
             blobs
                 .take(&[(layer.digest, path)])
                 .map_err(|error| Error::io("keep a new layer", &error))?;
