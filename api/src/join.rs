@@ -5,7 +5,7 @@
 
 use crate::code::{CodeOffer, CodeRequest};
 use crate::error::Error;
-use crate::id::{ClusterId, NodeId};
+use crate::id::{ClusterId, NodeId, ServiceId};
 use crate::spec::{Availability, NodeRole};
 use crate::time::Time;
 use serde::{Deserialize, Serialize};
@@ -75,12 +75,16 @@ pub struct BlobRequest {
     /// Checks availability only: no bytes follow.
     #[serde(default)]
     pub look: bool,
-    /// Full name with tag: `docker.io/library/app:latest`.
+    /// Full name with tag: `docker.io/library/app:latest`. With a digest instead, it asks whether that repository
+    /// may have the image.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// Compiled code of a module, which only managers make. `digest` and `name` are empty then.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<CodeRequest>,
+    /// Asks a manager whether a service is gone, for which the requester keeps an image. The others are empty then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<ServiceId>,
 }
 
 /// Answer before the bytes.
@@ -106,4 +110,6 @@ pub enum BlobAnswer {
     /// The module does not compile for the requesting node, for this reason; only in answer to a
     /// request for code.
     Refused(String),
+    /// The swarm has no such service; only in answer to a request with one.
+    Removed,
 }

@@ -166,6 +166,9 @@ pub struct Managers {
     /// Workers keep a spare connection to each other manager. Set by the leader only.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub spares: bool,
+    /// Some stack has grants, so a digest alone gives no right to the content of images. Set by the leader only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guards_images: bool,
 }
 
 /// Returns [`Managers::spares`] for a swarm of this size.

@@ -140,6 +140,7 @@ impl<RT: AsyncRuntime> Manager<RT> {
             trust: None,
             stretch: wsw_api::session::stretch(store.node_count()),
             spares: false,
+            guards_images: false,
         }
     }
 

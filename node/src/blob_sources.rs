@@ -22,7 +22,7 @@ use std::time::Duration;
 use wsw_api::code::CodeRequest;
 use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
 use wsw_api::spec::NodeRole;
-use wsw_api::{NodeId, Time};
+use wsw_api::{NodeId, ServiceId, Time};
 use wsw_images::{CodeAnswer, PeerBlob, PeerName, Peers};
 use wsw_ingress::relay::Relay;
 use wsw_net::{Connection, Error, ExpectedPeer, FrameReceiver, FrameSender, Protocol, RecvStream};
@@ -189,9 +189,10 @@ impl PeerImages {
             BlobAnswer::Refused(why) => CodeAnswer::Refused(why),
             BlobAnswer::Busy => CodeAnswer::Busy,
             // A manager of an earlier version knows no such requests.
-            BlobAnswer::Missing | BlobAnswer::Found { .. } | BlobAnswer::Named { .. } => {
-                CodeAnswer::Missing
-            }
+            BlobAnswer::Missing
+            | BlobAnswer::Removed
+            | BlobAnswer::Found { .. }
+            | BlobAnswer::Named { .. } => CodeAnswer::Missing,
         })
     }
 
@@ -230,6 +231,22 @@ impl PeerImages {
                 }
                 _ => None,
             }
+        };
+        tokio::time::timeout(QUERY_TIMEOUT, asked).await.ok()?
+    }
+
+    /// Queries a manager about a service.
+    async fn query_service(&self, manager: Source, service: ServiceId) -> Option<BlobAnswer> {
+        let asked = async {
+            let bulk = self.network.bulk()?;
+            let dialled = bulk.dial(manager.addr, ExpectedPeer::Manager, Protocol::Blob);
+            let connection = dialled.await.ok()?;
+            let request = BlobRequest {
+                look: true,
+                service: Some(service),
+                ..BlobRequest::default()
+            };
+            Some(ask(&connection, request).await.ok()?.0)
         };
         tokio::time::timeout(QUERY_TIMEOUT, asked).await.ok()?
     }
@@ -347,6 +364,21 @@ impl Peers for PeerImages {
 
     fn is_manager(&self) -> bool {
         self.record.get().role == NodeRole::Manager
+    }
+
+    fn guards_images(&self) -> bool {
+        self.record.get().guards_images
+    }
+
+    async fn is_removed(&self, service: ServiceId) -> bool {
+        for source in self.known() {
+            if source.role == NodeRole::Manager
+                && self.query_service(source, service).await == Some(BlobAnswer::Removed)
+            {
+                return true;
+            }
+        }
+        false
     }
 
     fn preferring(&self, node: NodeId) -> Option<Arc<dyn Peers>> {

@@ -13,10 +13,12 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncSeekExt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use wsw_api::NodeId;
 use wsw_api::code::CodeRequest;
 use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
+use wsw_api::worker_only::IS_WORKER_ONLY;
+use wsw_api::{NodeId, ServiceId};
 use wsw_images::{CodeAnswer, Images};
+use wsw_manager::Manager;
 use wsw_net::{Connection, Error, FrameReceiver, FrameSender, Handler, RecvStream, SendStream};
 
 /// Longest wait for the request on a new stream.
@@ -40,16 +42,16 @@ const REFUSAL: usize = MAX_BLOB_FRAME / 2;
 pub struct BlobServer {
     images: Arc<Images>,
     uploads: Arc<Semaphore>,
-    is_manager: bool,
+    manager: Option<Manager>,
 }
 
 impl BlobServer {
-    /// Makes the server. With `is_manager` it also compiles modules for other nodes.
-    pub fn new(images: Arc<Images>, is_manager: bool) -> Self {
+    /// Makes the server. On a manager it also compiles modules for other nodes.
+    pub fn new(images: Arc<Images>, manager: Option<Manager>) -> Self {
         Self {
             images,
             uploads: Arc::new(Semaphore::new(UPLOADS)),
-            is_manager,
+            manager,
         }
     }
 }
@@ -89,6 +91,9 @@ async fn give(
     }
     if let Some(code) = &request.code {
         return self::code(server, from, send, code.clone(), request.look).await;
+    }
+    if let Some(service) = request.service {
+        return Box::pin(self::service(server, send, service)).await;
     }
     let found = server
         .images
@@ -136,6 +141,23 @@ async fn name(server: &BlobServer, send: SendStream, name: &str) -> Result<(), E
     answer.finish().await
 }
 
+/// Says that a service is gone, if this node is a manager that knows the current state.
+async fn service(server: &BlobServer, send: SendStream, service: ServiceId) -> Result<(), Error> {
+    let is_removed = match &server.manager {
+        Some(manager) if !IS_WORKER_ONLY => {
+            (manager.read().await).is_ok_and(|view| view.service(&service).is_none())
+        }
+        _ => false,
+    };
+    let found = match is_removed {
+        true => BlobAnswer::Removed,
+        false => BlobAnswer::Missing,
+    };
+    let mut answer = FrameSender::<BlobAnswer>::new(send, MAX_BLOB_FRAME);
+    answer.send(&found).await?;
+    answer.finish().await
+}
+
 /// Answers a request for compiled code. The code itself is requested by its digest.
 async fn code(
     server: &BlobServer,
@@ -144,7 +166,7 @@ async fn code(
     request: CodeRequest,
     look: bool,
 ) -> Result<(), Error> {
-    let found = if server.is_manager && from.is_some() {
+    let found = if server.manager.is_some() && from.is_some() {
         let images = server.images.clone();
         // In a task of its own: other nodes may wait for the same code when this one is gone.
         tokio::spawn(async move { images.code_for(&request, look, from).await })

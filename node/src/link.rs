@@ -88,6 +88,7 @@ impl<RT: AsyncRuntime> Link<RT> {
                 Leadership::Here => {
                     tokio::select! {
                         biased;
+                        () = self.follow_guard(manager) => {}
                         () = self.local(manager) => {}
                         () = quorum_lost(manager) => {}
                     }
@@ -126,6 +127,17 @@ impl<RT: AsyncRuntime> Link<RT> {
                 Leadership::Nobody | Leadership::Closed => {}
             }
             self.pause(pause).await;
+        }
+    }
+
+    /// Records when the swarm begins to guard its images, which other nodes learn in their sessions. Never returns.
+    async fn follow_guard(&self, manager: &Manager<RT>) {
+        let mut applied = manager.applied();
+        loop {
+            self.record.learn_guard(manager.store().guards_images());
+            if self.record.get().guards_images || applied.changed().await.is_err() {
+                return std::future::pending().await;
+            }
         }
     }
 
@@ -336,6 +348,7 @@ impl<RT: AsyncRuntime> Link<RT> {
         if leads {
             self.record.learn_incarnation(managers.incarnation);
             self.record.learn_followers(managers);
+            self.record.learn_guard(managers.guards_images);
             (self.role)(managers.role);
             if let Some(manager) = &self.manager {
                 manager.check_listed(managers);

@@ -46,6 +46,9 @@ pub struct Membership {
     /// Latest known incarnation of the cluster.
     #[serde(default)]
     pub incarnation: u64,
+    /// A leader has announced [`Managers::guards_images`]. It also holds for a start without a leader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guards_images: bool,
 }
 
 fn manager() -> NodeRole {
@@ -168,6 +171,11 @@ impl Record {
         if incarnation > self.get().incarnation {
             self.change(|membership| membership.incarnation = incarnation);
         }
+    }
+
+    /// Records that the swarm guards its images. That lasts: a new leader may not have applied the grants yet.
+    pub fn learn_guard(&self, guards_images: bool) {
+        self.change(|membership| membership.guards_images |= guards_images);
     }
 
     /// Adds addresses that a user named; they are dialled first.
@@ -422,6 +430,7 @@ mod tests {
             role: NodeRole::Worker,
             managers: vec![address(2)],
             incarnation: 3,
+            guards_images: false,
         };
         let writes = Arc::new(AtomicUsize::new(0));
         let record = Record::new(Counter(writes.clone()), membership);
@@ -439,6 +448,7 @@ mod tests {
             trust: None,
             stretch: None,
             spares: false,
+            guards_images: false,
         };
         // A worker repeats this with each session.
         for _ in 0..3 {

@@ -6,6 +6,11 @@ use std::path::PathBuf;
 use wsw_api::NodeId;
 use wsw_api::budget::Budget;
 use wsw_api::code::Engine;
+use wsw_api::labels::Labels;
+use wsw_api::spec::TaskSpec;
+
+/// Says whether a task, whose service has these labels, gets nothing of its node.
+pub(crate) type IsConfined = fn(&Labels, &TaskSpec) -> bool;
 
 /// Settings of [`crate::Runtime`].
 #[derive(Debug, Clone)]
@@ -33,4 +38,6 @@ pub struct Config {
     pub containers: ContainerDefaults,
     /// Limits by the size of the machine.
     pub budget: Budget,
+    /// The planner's rule, which this crate cannot name.
+    pub is_confined: IsConfined,
 }

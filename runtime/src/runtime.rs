@@ -10,7 +10,7 @@ mod volumes_from;
 
 use crate::ContainerFiles;
 use crate::Overlay;
-use crate::config::Config;
+use crate::config::{Config, IsConfined};
 use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
 use crate::oci::Containers;
 use crate::payloads::Payloads;
@@ -56,6 +56,7 @@ pub struct Runtime {
     pub(crate) network_defaults: wsw_api::network::NetworkDefaults,
     pub(crate) gateway: GatewayHome,
     source_user: Option<User>,
+    is_confined: IsConfined,
     shipper: OnceLock<Arc<dyn LogShipper>>,
     me: Weak<Runtime>,
 }
@@ -98,6 +99,7 @@ impl Runtime {
             network_defaults: config.containers.network,
             gateway,
             source_user: users.source,
+            is_confined: config.is_confined,
             shipper: OnceLock::new(),
             me: me.clone(),
         }))
@@ -502,7 +504,7 @@ impl Executor for Runtime {
     }
 
     async fn create_files(&self, container: TaskRequest) -> Result<()> {
-        let image = task_image::find_or_pull(&self.images, &container).await?;
+        let image = task_image::find_or_pull(&self.images, &container, self.is_confined).await?;
         // Refuses what no start would accept, but not another architecture: its files can be copied.
         self.add_labelled(&mut container.clone(), &image).await?;
         match image.is_linux() {

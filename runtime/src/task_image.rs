@@ -4,19 +4,20 @@
 //! named by tag is looked up each time, but an unreachable registry stops no task whose image is on
 //! the node. Images that were loaded instead of pulled are used as they are.
 
+use crate::config::IsConfined;
 use crate::executor::TaskRequest;
-use wsw_api::confine::{DEFAULT_CAPABILITIES, Seccomp, capability};
 use wsw_api::image::Image;
-use wsw_api::labels;
-use wsw_api::outbound::Outbound;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::runtime::{Error, Result};
-use wsw_api::spec::{Mount, MountKind};
 use wsw_images::{Images, PullRequest};
 
 /// Returns the image on this node, pulling it first when needed. A standalone container keeps the
 /// image that its name meant when it was created.
-pub(crate) async fn find_or_pull(images: &Images, request: &TaskRequest) -> Result<Image> {
+pub(crate) async fn find_or_pull(
+    images: &Images,
+    request: &TaskRequest,
+    is_confined: IsConfined,
+) -> Result<Image> {
     if let Some(standalone) = &request.standalone {
         return images.of_standalone(&standalone.image);
     }
@@ -24,54 +25,10 @@ pub(crate) async fn find_or_pull(images: &Images, request: &TaskRequest) -> Resu
     let found = by_name(images, name, request.auth.clone()).await;
     found.or_else(|error| {
         let pinned = images.pinned(request.service, name);
-        pinned.filter(|_| is_confined(request)).ok_or(error)
+        // A pinned image is a worker's choice, and the service may have gained privileges since the leader allowed it.
+        let allowed = pinned.filter(|_| is_confined(&request.service_labels, &request.spec));
+        allowed.ok_or(error)
     })
-}
-
-/// True if a task gets nothing of its node. A pinned image is a worker's choice, and the service may have gained
-/// privileges since the leader allowed the pin.
-fn is_confined(request: &TaskRequest) -> bool {
-    let (spec, container) = (&request.spec, &request.spec.container);
-    let confinement = &container.confinement;
-    let is_default =
-        |name: &String| capability(name).is_ok_and(|it| DEFAULT_CAPABILITIES.contains(&&*it));
-    let is_of_node = |mount: &Mount| {
-        let driver = mount.volume.as_ref().and_then(|it| it.driver.as_ref());
-        mount.kind == MountKind::Bind
-            || mount.driver() != wsw_api::mount::LOCAL_DRIVER
-            || driver.is_some_and(|it| !it.options.is_empty())
-    };
-    let mut all_labels = container.labels.iter().chain(&request.service_labels);
-
-    !spec.host_network
-        && spec.resources.generic.is_empty()
-        && spec.networks.iter().all(|it| it.on_node.is_none())
-        && confinement.capability_add.iter().all(is_default)
-        && confinement.seccomp == Seccomp::Default
-        && !confinement.apparmor_disabled
-        && !container.mounts.iter().any(is_of_node)
-        && !all_labels.any(|(name, value)| opens_node(name, value))
-}
-
-/// True for a label that gives a task something of its node.
-fn opens_node(label: &str, value: &str) -> bool {
-    match label {
-        labels::DEVICES | labels::DEVICE_RULES | labels::GPUS | labels::API => true,
-        labels::PRIVILEGED | labels::LOOPBACK => wsw_api::values::boolean(value) != Some(false),
-        labels::RUNTIME => value != wsw_api::shim::RUNTIME_NAME,
-        labels::SECURITY_OPT => !value
-            .split(',')
-            .all(|it| it.trim().starts_with("no-new-privileges")),
-        labels::NETWORK_MODE | labels::PID | labels::IPC | labels::UTS | labels::CGROUPNS => {
-            !["none", "private", "shareable"].contains(&value)
-        }
-        labels::POST_START | labels::PRE_STOP => value.contains("privileged"),
-        labels::ALLOW_OUTBOUND => {
-            let list = Outbound::parse(value).unwrap_or_default();
-            list.has_local_target() || list.has_metadata_target()
-        }
-        _ => false,
-    }
 }
 
 /// Returns an image that a service names.
@@ -80,7 +37,7 @@ pub(crate) async fn by_name(
     name: &str,
     auth: Option<RegistryAuth>,
 ) -> Result<Image> {
-    let found = images.of_task(name);
+    let found = images.of_repository(name);
     let settled = found
         .as_ref()
         .is_ok_and(|image| name.contains('@') || image.repo_digests.is_empty());
@@ -123,4 +80,39 @@ pub(crate) async fn prepare(images: &Images, image: &Image) -> Result<()> {
         images.artifact(module).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::process_spec::tests::request;
+    use wsw_api::spec::ContainerSpec;
+    use wsw_images::fixture::{Store, artifact, module, pin};
+
+    /// No registry listens there.
+    const NAME: &str = "127.0.0.1:1/app:1";
+
+    #[tokio::test]
+    async fn a_pin_counts_last_and_for_a_confined_task_of_its_service() {
+        let store = Store::new();
+        let task = request(ContainerSpec {
+            image: NAME.into(),
+            ..ContainerSpec::default()
+        });
+        let tag = pin(task.service, NAME);
+        store.load(artifact(&tag, &module("pinned"))).await.unwrap();
+        let found = async |task: &TaskRequest, is_confined: IsConfined| {
+            let image = Box::pin(find_or_pull(&store.images, task, is_confined)).await;
+            image.ok().map(|it| it.tags)
+        };
+        assert_eq!(found(&task, |_, _| true).await, Some(vec![tag]));
+        assert_eq!(found(&task, |_, _| false).await, None);
+
+        let mut of_other = task.clone();
+        of_other.service = wsw_api::ServiceId::default();
+        assert_eq!(found(&of_other, |_, _| true).await, None);
+
+        store.load(artifact(NAME, &module("named"))).await.unwrap();
+        assert_eq!(found(&task, |_, _| true).await, Some(vec![NAME.to_owned()]));
+    }
 }

@@ -96,6 +96,7 @@ impl Workers {
                 trust: None,
                 stretch: None,
                 spares: false,
+                guards_images: false,
             },
             managers_number: 0,
             last_served: NodeId::default(),
@@ -289,7 +290,8 @@ impl Workers {
         let may_differ = touched.cluster
             || touched.nodes.iter().any(is_manager)
             || self.managers.stretch != stretch(view.node_count())
-            || self.managers.spares != needs_spares(view.node_count());
+            || self.managers.spares != needs_spares(view.node_count())
+            || self.managers.guards_images != view.guards_images();
         if may_differ && self.read_managers(view) {
             let all: Vec<ConnectionId> = self.connections.keys().copied().collect();
             all.into_iter().for_each(|id| self.send_managers(id, view));
@@ -313,6 +315,7 @@ impl Workers {
             trust: wsw_planner::trust::wanted(view),
             stretch: stretch(view.node_count()),
             spares: needs_spares(view.node_count()),
+            guards_images: view.guards_images(),
         };
         let has_changed = current != self.managers;
         if has_changed {

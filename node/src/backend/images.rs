@@ -115,14 +115,20 @@ impl DaemonBackend {
             return;
         }
         let running = || self.images_in_use().into_keys().collect::<BTreeSet<_>>();
-        let named = match self.node.manager() {
+        let (named, services) = match self.node.manager() {
             Ok(manager) => match manager.read().await {
-                Ok(view) => named_images(&view),
+                Ok(view) => {
+                    let services = view.all_services().map(|it| it.id);
+                    (named_images(&view), Some(BTreeSet::from_iter(services)))
+                }
                 // Without the services, any image may still be needed.
                 Err(_) => return,
             },
-            Err(_) => Vec::new(),
+            Err(_) => (Vec::new(), None),
         };
+        if let Err(error) = self.store().release_pins(services).await {
+            tracing::warn!(%error, "cannot remove the pins of removed services");
+        }
         match self.store().collect(running, named, host::now()).await {
             Ok(0) => {}
             Ok(gone) => tracing::info!(gone, "removed unused images"),

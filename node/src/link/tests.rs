@@ -106,6 +106,7 @@ async fn dialled_beside(
         role: NodeRole::Worker,
         managers: vec![addr(1), addr(2), addr(3)],
         incarnation: 0,
+        guards_images: false,
     };
     let record = Arc::new(Record::new(paths, membership));
     let mut managers = Managers {
@@ -116,6 +117,7 @@ async fn dialled_beside(
         trust: None,
         stretch: stretch(nodes),
         spares: true,
+        guards_images: false,
     };
     record.learn(&managers);
     managers

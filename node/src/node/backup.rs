@@ -92,6 +92,7 @@ impl Node {
             role: NodeRole::Manager,
             managers: Vec::new(),
             incarnation: 0,
+            guards_images: false,
         };
         self.seal.set(&backup.identity);
         let restore = || Manager::restore(self.manager_config(&record), backup);

@@ -198,6 +198,7 @@ impl Node {
             runtimes: flags.runtimes.clone(),
             containers: flags.containers.clone(),
             budget: wsw_worker::memory::budget(),
+            is_confined: wsw_planner::access::is_task_confined,
         })
         .await?;
         let shipper = Shipper::open(&paths.data_root, host.hostname.clone()).await;

@@ -131,7 +131,7 @@ impl Node {
             Protocol::Blob,
             Arc::new(blobs::BlobServer::new(
                 self.runtime.images().clone(),
-                manager.is_some(),
+                manager.clone(),
             )),
         );
         let relay = self.relay(record.node);

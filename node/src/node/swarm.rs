@@ -61,6 +61,7 @@ impl Node {
             role: NodeRole::Manager,
             managers: Vec::new(),
             incarnation: 0,
+            guards_images: false,
         };
         self.check_port(listen)?;
         let bootstrap = || Manager::bootstrap(self.manager_config(&placeholder), request.cluster);
@@ -145,6 +146,7 @@ impl Node {
             role: joined.role,
             managers: admission.managers,
             incarnation: 0,
+            guards_images: false,
         };
         let control = match joined.role {
             NodeRole::Worker => Control::Worker,

@@ -48,6 +48,11 @@ pub fn code(module: &[u8]) -> Vec<u8> {
     [b"code of ", module].concat()
 }
 
+/// Returns the tag that pins a full name for a service.
+pub fn pin(service: wsw_api::ServiceId, name: &str) -> String {
+    crate::index::origins::pin(service, name)
+}
+
 /// Container that needs an image.
 pub fn container(id: &str, is_running: bool) -> ImageUser {
     ImageUser {

@@ -39,6 +39,7 @@ mod notes;
 mod progress;
 mod registry;
 mod snapshots;
+mod source;
 mod spin;
 mod staging;
 mod store;

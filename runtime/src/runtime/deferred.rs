@@ -46,7 +46,8 @@ impl DeferredController {
             .runtime
             .upgrade()
             .ok_or_else(|| Error::Temporary("the runtime is closed".into()))?;
-        let image = task_image::find_or_pull(&runtime.images, &self.request).await?;
+        let image =
+            task_image::find_or_pull(&runtime.images, &self.request, runtime.is_confined).await?;
         let mut request = crate::process_spec::expanded(&self.request)?;
         Box::pin(runtime.add_labelled(&mut request, &image)).await?;
         let chosen = runtime.choose(&request, image.clone())?;

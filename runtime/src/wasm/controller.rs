@@ -291,7 +291,8 @@ impl Controller for TaskController {
         let known = self.lock().image.clone();
         let image = match known {
             Some(image) => *image,
-            None => task_image::find_or_pull(&wasm.images, &request).await?,
+            // The runtime, which decides on pins, passes the image.
+            None => task_image::find_or_pull(&wasm.images, &request, |_, _| false).await?,
         };
         if image.module_digest.is_empty() {
             return Err(Error::Unsupported(format!(

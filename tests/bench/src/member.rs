@@ -125,6 +125,7 @@ impl Member {
             role: joined.role,
             managers,
             incarnation: 0,
+            guards_images: false,
         };
         membership.write(&paths)?;
         let record = Arc::new(Record::new(paths, membership));

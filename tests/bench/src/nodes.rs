@@ -101,6 +101,7 @@ async fn open_runtime(order: &Order, binary: &Path) -> Result<Arc<Runtime>> {
         runtimes: std::collections::BTreeMap::new(),
         containers: ContainerDefaults::default(),
         budget: wsw_node::budget(),
+        is_confined: |_, _| false,
     })
     .await?;
     // There are no tasks of a previous process; volumes are usable only after this step.

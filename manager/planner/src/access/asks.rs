@@ -12,7 +12,7 @@ use wsw_api::network::NetworkAttachment;
 use wsw_api::payload::PayloadRef;
 use wsw_api::spec::{
     Annotations, BindOptions, ContainerSpec, EndpointSpec, LogDriver, Mount, MountKind, PortConfig,
-    ResourceRequirements, ServiceSpec, TaskSpec, VolumeOptions,
+    ResourceRequirements, ServiceMode, ServiceSpec, TaskSpec, VolumeOptions,
 };
 
 /// One thing that a service asks for.
@@ -40,6 +40,27 @@ pub(crate) fn is_confined(view: &Store, spec: &ServiceSpec) -> bool {
         Ask::Image(_) | Ask::Backups(_) => true,
         Ask::Refused(_) => false,
     })
+}
+
+/// The same on a node, which knows only a task and the labels of its service.
+pub fn is_task_confined(labels: &Labels, task: &TaskSpec) -> bool {
+    let spec = ServiceSpec {
+        annotations: Annotations {
+            name: String::new(),
+            labels: labels.clone(),
+        },
+        task: TaskSpec {
+            // The node may have added its default, and an image gains nothing by a driver.
+            log_driver: None,
+            ..task.clone()
+        },
+        mode: ServiceMode::Global,
+        update: None,
+        rollback: None,
+        endpoint: EndpointSpec::default(),
+        sent: None,
+    };
+    is_confined(&Store::default(), &spec)
 }
 
 /// The asks of one service, each with its field. Routes and DNS names are in `hosts`.
@@ -307,6 +328,30 @@ fn volume_names(source: &str, service: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_tells_whether_a_task_is_confined() {
+        use wsw_api::labels::{PID, PRIVILEGED};
+        let (plain, none) = (TaskSpec::default(), Labels::new());
+        assert!(is_task_confined(&none, &plain));
+
+        let mut task = plain.clone();
+        (task.container.confinement.capability_add).push("CAP_SYS_ADMIN".into());
+        assert!(!is_task_confined(&none, &task));
+
+        for (label, value, is_confined) in [
+            (PRIVILEGED, "true", false),
+            (PRIVILEGED, "false", true),
+            (PID, "service:db", false),
+        ] {
+            let labels = Labels::from([(label.to_owned(), value.to_owned())]);
+            let mut task = plain.clone();
+            task.container.labels.clone_from(&labels);
+            let found = [(&labels, &plain), (&none, &task)];
+            let found = found.map(|(labels, task)| is_task_confined(labels, task));
+            assert_eq!(found, [is_confined; 2], "{label}={value}");
+        }
+    }
 
     #[test]
     fn placeholders_give_patterns() {

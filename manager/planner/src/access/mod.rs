@@ -28,6 +28,7 @@ mod tests;
 mod users;
 
 pub(crate) use asks::is_confined;
+pub use asks::is_task_confined;
 pub use conceal::conceal;
 pub use hosts::{access_log, has_whole_host};
 pub(crate) use memory::Budgets;

@@ -16,6 +16,7 @@
 //! | snapshot | its tag | [`snapshot_owner`] for pruning, [`has_snapshot`] for lists and restores |
 //! | name of an image | the table of owners, or its remains | [`image_rules`] |
 //! | the image behind a tag, digest or ID | who built it, how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
+//! | the parts of an image | the repositories in which a node has had them | `images`: `store/sharing.rs`, for every pull and copy |
 //! | cache of builds | the stack and its generation | [`build_rules`] |
 
 use super::asks::Asks;

@@ -76,6 +76,12 @@ impl Store {
         (self.guarded_stack(service)).is_some_and(|stack| !self.is_granted(stack, &Grant::Metadata))
     }
 
+    /// True if nodes keep private content of images from other repositories. A manager of version 0.4.0 could not
+    /// vouch for the images that it has.
+    pub fn guards_images(&self) -> bool {
+        !self.grants.is_empty() && self.knows(wsw_api::feature::Feature::Owners)
+    }
+
     /// Returns a copy in which a stack has no limits.
     pub(crate) fn without_grants(&self, stack: &str) -> Self {
         let mut copy = self.clone();

@@ -44,7 +44,7 @@ impl Index {
         let first = list.images.first().cloned().unwrap_or_default();
         self.lists.insert(digest.clone(), list);
         for name in names {
-            self.names.insert(name.clone(), first.clone());
+            self.set_name(name.clone(), &first);
             self.name_list(&name, Some(&digest));
         }
         Ok(())

@@ -45,6 +45,9 @@ struct Record {
     /// Stacks whose users have built it here.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     builders: BTreeSet<String>,
+    /// Full names of all repositories in which it has had a tag or a digest.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    repositories: BTreeSet<String>,
 }
 
 impl Record {
@@ -140,6 +143,7 @@ impl Index {
             origin: None,
             provenance,
             builders: BTreeSet::new(),
+            repositories: BTreeSet::new(),
         };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {
@@ -152,15 +156,18 @@ impl Index {
             record.origin.clone_from(&known.origin);
             record.provenance = known.provenance.or(provenance);
             record.builders.clone_from(&known.builders);
+            record.repositories.clone_from(&known.repositories);
         }
         names
             .iter()
             .for_each(|name| self.name_list(&name.tagged(), None));
         record.image.repo_digests.sort();
         record.image.repo_digests.dedup();
-        self.names
-            .extend(names.iter().map(|name| (name.tagged(), digest.clone())));
-        self.images.insert(digest, Arc::new(record));
+        self.images.insert(digest.clone(), Arc::new(record));
+        self.remember_aliases(&digest);
+        for name in names {
+            self.set_name(name.tagged(), &digest);
+        }
     }
 
     /// Lists all images in the order of their digests.
@@ -300,7 +307,7 @@ impl Index {
     pub(crate) fn tag(&mut self, text: &str, name: &Reference, now: Time) -> Result<String> {
         let digest = self.resolve(text)?;
         self.name_list(&name.tagged(), self.list_of(text).as_ref());
-        self.names.insert(name.tagged(), digest.clone());
+        self.set_name(name.tagged(), &digest);
         if let Some(record) = self.record_mut(&digest) {
             record.image.tagged_at = Some(now);
         }

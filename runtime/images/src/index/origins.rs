@@ -27,6 +27,12 @@ pub(crate) fn pin_of_earlier(service: ServiceId, tag: &str) -> String {
     format!("{PINS}/{service}:{}", tag.trim_start_matches(UNPINNED))
 }
 
+/// Returns the service of a pin, and the hash of its name.
+fn parse_pin(tag: &str) -> Option<(ServiceId, &str)> {
+    let (service, hash) = tag.strip_prefix(PINS)?.strip_prefix('/')?.split_once(':')?;
+    Some((service.parse().ok()?, hash))
+}
+
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Origin {
     /// Node that the image was copied from.
@@ -46,9 +52,25 @@ impl Index {
         let record = self.record_mut(digest);
         let record = record.ok_or_else(|| Error::NoSuchImage(digest.to_owned()))?;
         record.origin.get_or_insert_default().node = node;
-        self.names
-            .extend(name.map(|name| (name, digest.to_owned())));
+        if let Some(name) = name {
+            self.set_name(name, digest);
+        }
         Ok(())
+    }
+
+    pub(crate) fn pinned_services(&self) -> BTreeSet<ServiceId> {
+        let pins = self.names.keys().filter_map(|tag| parse_pin(tag));
+        pins.map(|(service, _)| service).collect()
+    }
+
+    /// Removes the pins of these services, and the tags with [`UNPINNED`] that they were made from.
+    pub(crate) fn remove_pins(&mut self, services: &BTreeSet<ServiceId>) {
+        for tag in Vec::from_iter(self.names.keys().cloned()) {
+            if let Some((_, hash)) = parse_pin(&tag).filter(|(it, _)| services.contains(it)) {
+                self.names.remove(&tag);
+                self.names.remove(&format!("{UNPINNED}{hash}"));
+            }
+        }
     }
 
     pub(crate) fn copied_from(&self, digest: &str) -> Option<String> {
@@ -115,5 +137,9 @@ mod tests {
             pin_of_earlier(service, earlier),
             pin(service, &theirs.tagged())
         );
+
+        index.set_name(pin(service, &theirs.tagged()), &digest);
+        index.remove_pins(&index.pinned_services());
+        assert_eq!(index.tags(&digest), ["docker.io/library/own:1"]);
     }
 }

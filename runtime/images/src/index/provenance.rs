@@ -3,7 +3,9 @@
 //! Invariant: an image from a registry is private unless it is known to have come without a login.
 
 use super::Index;
+use crate::source::{Proof, Source, proof};
 use wsw_api::access::Provenance;
+use wsw_api::reference::Parts;
 
 impl Index {
     pub(crate) fn provenance(&self, digest: &str) -> Provenance {
@@ -17,6 +19,64 @@ impl Index {
             // An earlier version has loaded or built it.
             known => known.unwrap_or(Provenance::Swarm),
         }
+    }
+
+    /// Gives an image a full name with tag. It stays in that repository when another image takes the name.
+    pub(super) fn set_name(&mut self, name: String, digest: &str) {
+        self.remember_repository(digest, &name);
+        self.names.insert(name, digest.to_owned());
+    }
+
+    fn remember_repository(&mut self, digest: &str, reference: &str) {
+        if let Some(record) = self.record_mut(digest) {
+            (record.repositories).insert(Parts::split(reference).full_name());
+        }
+    }
+
+    pub(super) fn remember_aliases(&mut self, digest: &str) {
+        for alias in self.aliases(digest) {
+            self.remember_repository(digest, &alias);
+        }
+    }
+
+    /// Records the repositories of the images that an earlier version has stored.
+    pub(crate) fn remember_repositories(&mut self) {
+        for (name, digest) in self.names.clone() {
+            self.remember_repository(&digest, &name);
+        }
+        for digest in Vec::from_iter(self.images.keys().cloned()) {
+            self.remember_aliases(&digest);
+        }
+    }
+
+    /// Returns the places that have an image.
+    fn sources_of_image(&self, digest: &str) -> Vec<Source> {
+        if self.provenance(digest) == Provenance::Public {
+            return vec![Source::Public];
+        }
+        // Of the images that were built together for several platforms, the first has the names.
+        let lists = self.lists.values().map(|list| &list.images);
+        let lists = lists.filter(|images| images.iter().any(|it| it == digest));
+        let firsts = lists.filter_map(|images| images.first().map(String::as_str));
+        let records = firsts.chain([digest]).filter_map(|it| self.images.get(it));
+        let names = records.flat_map(|record| record.repositories.iter().cloned());
+        names.map(Source::Repository).collect()
+    }
+
+    /// Returns the places that have a blob of some image.
+    pub(crate) fn sources_of(&self, blob: &str) -> Vec<Source> {
+        let images = self.images.iter();
+        let holders = images.filter(|(_, record)| record.blobs.contains(blob));
+        let sources = holders.flat_map(|(digest, _)| self.sources_of_image(digest));
+        sources.collect()
+    }
+
+    /// True if a name in this repository may stand for an image without any proof.
+    pub(crate) fn is_open_to(&self, digest: &str, repository: &str) -> bool {
+        let sources = self.sources_of_image(digest);
+        // An earlier version has forgotten the repository when a later build took the tag, and a rollback needs it.
+        let is_earlier = (self.images.get(digest)).is_some_and(|it| it.provenance.is_none());
+        (is_earlier && sources.is_empty()) || proof(repository, &sources) == Proof::Nothing
     }
 
     pub(crate) fn is_built_by(&self, digest: &str, stack: &str) -> bool {
@@ -33,5 +93,53 @@ impl Index {
         if let Some(record) = self.record_mut(digest) {
             record.provenance = Some(provenance);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+    use wsw_api::image::Image;
+    use wsw_api::reference::Reference;
+
+    fn open_to(index: &Index, digest: &str) -> [bool; 2] {
+        ["a.test/shop", "b.test/other"].map(|name| index.is_open_to(digest, name))
+    }
+
+    fn add(index: &mut Index, digest: &str, names: &[Reference]) {
+        let image = Image {
+            digest: digest.to_owned(),
+            ..Image::default()
+        };
+        index.add(image, BTreeSet::new(), names);
+    }
+
+    #[test]
+    fn an_image_stays_in_the_repository_of_its_former_tag_or_its_list() {
+        let (mut index, name) = (Index::default(), Reference::parse("a.test/shop").unwrap());
+        add(&mut index, "old", std::slice::from_ref(&name));
+        add(&mut index, "amd64", &[]);
+        add(&mut index, "arm64", &[]);
+        assert_eq!(open_to(&index, "arm64"), [false, false]);
+
+        let images = vec!["amd64".to_owned(), "arm64".to_owned()];
+        (index.add_list("list".into(), images, vec![name.tagged()])).unwrap();
+        for digest in ["old", "amd64", "arm64"] {
+            assert_eq!(open_to(&index, digest), [true, false], "{digest}");
+        }
+    }
+
+    #[test]
+    fn images_of_an_earlier_version_stay_usable() {
+        let (mut index, name) = (Index::default(), Reference::parse("a.test/shop").unwrap());
+        for digest in ["untagged", "tagged"] {
+            add(&mut index, digest, std::slice::from_ref(&name));
+            let record = index.record_mut(digest).unwrap();
+            (record.provenance, record.repositories) = (None, BTreeSet::new());
+        }
+        index.remember_repositories();
+        assert_eq!(open_to(&index, "tagged"), [true, false]);
+        assert_eq!(open_to(&index, "untagged"), [true, true]);
     }
 }

@@ -4,14 +4,14 @@
 //! Owns: resuming, size limits, verification, and that each blob is downloaded once, however many
 //! pulls need it. A partial download survives a restart of the daemon and is resumed; it is deleted
 //! after a day without progress.
-//! Invariant: a file without `.part` is verified.
+//! Invariants: a file without `.part` is verified; its [`Note::Source`] names the last registry that has written to it.
 
 use super::failure::Failure;
 use super::http::within;
 use super::session::Session;
-use crate::blobs::Blobs;
 use crate::digest::Hash;
 use crate::limits::check_room;
+use crate::notes::Note;
 use crate::progress::{Sink, short};
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -139,19 +139,6 @@ impl Downloads {
         self.directory.join(digest.trim_start_matches("sha256:"))
     }
 
-    /// Downloads one blob to `target`, which becomes a hard link.
-    pub(crate) async fn fetch(
-        &self,
-        session: &Session,
-        blobs: &Blobs,
-        want: &BlobSpec,
-        target: &Path,
-        sink: &Sink,
-    ) -> Result<(), Failure> {
-        self.exclusively(want, self.download_once(session, blobs, want, target, sink))
-            .await
-    }
-
     /// Runs `work` while no other task downloads the same blob.
     pub(crate) async fn exclusively<T>(&self, want: &BlobSpec, work: impl Future<Output = T>) -> T {
         let lock = self
@@ -171,10 +158,12 @@ impl Downloads {
         done
     }
 
-    async fn download_once(
+    /// Downloads one blob to `target`, which becomes a hard link. `stored` is a file to take instead, if it exists.
+    /// The caller works [`Self::exclusively`].
+    pub(crate) async fn fetch(
         &self,
         session: &Session,
-        blobs: &Blobs,
+        stored: Option<PathBuf>,
         want: &BlobSpec,
         target: &Path,
         sink: &Sink,
@@ -182,7 +171,7 @@ impl Downloads {
         let (id, whole) = (short(&want.digest), self.path(&want.digest));
         // In this order, because another pull may be moving the file from the first to the second
         // path.
-        for known in [&whole, &blobs.path(&want.digest)] {
+        for known in [Some(&whole), stored.as_ref()].into_iter().flatten() {
             if std::fs::hard_link(known, target).is_ok() {
                 sink.layer(&id, "Already exists").await;
                 return Ok(());
@@ -220,6 +209,7 @@ impl Downloads {
         let mut doubtful = std::fs::metadata(&part).is_ok_and(|data| data.len() > 0);
         for _ in 0..MAX_CONNECTIONS {
             let mut have = PartialBlob::open(part.clone(), want).await?;
+            Note::Source.write(&part, session.source().as_note());
             let before = have.size;
             let failure = if before == want.size {
                 None

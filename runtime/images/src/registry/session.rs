@@ -15,6 +15,7 @@ use super::request::{Body, HttpRequest};
 use super::token;
 use crate::blobs::digest_of;
 use crate::digest::same_kind;
+use crate::source::{Source, is_official};
 use parking_lot::RwLock;
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue, RANGE};
 use reqwest::{Method, Response, StatusCode, Url};
@@ -54,6 +55,8 @@ pub(crate) struct Session {
     pub is_mirror: bool,
     /// Path of the repository: `library/app`.
     repository: String,
+    /// Full name of the repository, also at a mirror: `docker.io/library/app`.
+    name: String,
     rights: Rights,
     credentials: Credentials,
     authorization: RwLock<Option<HeaderValue>>,
@@ -97,6 +100,7 @@ impl Session {
             base: address("https")?,
             insecure,
             is_mirror: false,
+            name: format!("{registry}/{path}"),
             repository: path.to_owned(),
             rights,
             credentials,
@@ -135,6 +139,7 @@ impl Session {
             base: base.clone(),
             insecure,
             is_mirror: true,
+            name: format!("{DEFAULT_DOMAIN}/{path}"),
             repository: path.to_owned(),
             rights: Rights::Pull,
             credentials: Credentials::default(),
@@ -298,9 +303,16 @@ impl Session {
         }
     }
 
-    /// True if the registry has got no login.
-    pub(crate) fn is_anonymous(&self) -> bool {
-        self.credentials.is_empty()
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Returns the source of what the registry sends in this session.
+    pub(crate) fn source(&self) -> Source {
+        match self.credentials.is_empty() || is_official(&self.name) {
+            true => Source::Public,
+            false => Source::Repository(self.name.clone()),
+        }
     }
 
     /// Credentials for an address; `None` if it is not at the registry itself.

@@ -5,6 +5,7 @@ use super::Images;
 use super::fetch::read;
 use super::peers::{Peers, document};
 use super::pull::{PullRequest, platform_of, platforms_of};
+use super::sharing::is_vouched_for;
 use crate::choose::MAX_ENTRIES;
 use crate::layout::parse;
 use crate::registry::Failure;
@@ -21,7 +22,7 @@ impl Images {
         name: &str,
         auth: Option<RegistryAuth>,
     ) -> wsw_api::Result<Vec<String>> {
-        if let Ok(image) = self.of_task(name) {
+        if let Ok(image) = self.of_repository(name) {
             return Ok(if image.is_linux() {
                 image.volumes
             } else {
@@ -33,6 +34,7 @@ impl Images {
             (reference.digest.as_ref()).ok_or_else(|| Error::NoSuchImage(name.to_owned()))?;
         if let Some(peers) = self.peers()
             && let Some(volumes) = at_peers(&*peers, digest).await
+            && is_vouched_for(&*peers, &reference.name, digest).await
         {
             return Ok(volumes);
         }

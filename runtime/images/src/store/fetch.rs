@@ -52,10 +52,7 @@ impl Images {
         // otherwise.
         let fetches = jobs.iter().map(|(want, path)| {
             let fetch: futures_util::future::BoxFuture<'_, _> =
-                Box::pin(
-                    self.downloads
-                        .fetch(session, self.blobs(), want, path, sink),
-                );
+                Box::pin(self.fetch_blob(session, want, path, sink));
             fetch
         });
         let all: Vec<()> = futures_util::stream::iter(fetches.collect::<Vec<_>>())

@@ -12,7 +12,8 @@
 //! registries         pull  locate  fetch  push  login  admission  declared
 //! other nodes        peers  peer_blobs  origins
 //! Wasm               code  arrivals  offers  compilations  guest_files
-//! names, removal     names  history  claims  prune  provenance
+//! names, removal     names  history  claims  prune
+//! stacks             provenance  sharing
 //! ```
 
 mod admission;
@@ -44,6 +45,7 @@ mod pull_counts;
 mod push;
 mod save;
 mod shared;
+mod sharing;
 mod sources;
 mod temporary;
 
@@ -138,6 +140,7 @@ impl Images {
         files::directory(&staging, 0o700)?;
         let (blobs, (disk, mut index)) = (Blobs::open(root)?, IndexFiles::open(root)?);
         index.forget_names_of_workers();
+        index.remember_repositories();
         let swept = blobs.sweep(&index.blobs());
         if swept > 0 {
             tracing::info!(swept, "removed unreferenced blobs");
@@ -217,9 +220,15 @@ impl Images {
         }
     }
 
-    /// Returns the digest of the image with this full name, and when it was last tagged.
+    /// Returns the digest of the image with this full name, and when it was last tagged. For a name with a
+    /// digest, the answer says that its repository may have the image.
     pub fn named(&self, name: &str) -> Option<(String, Time)> {
-        self.inner.index().named(&Reference::parse(name).ok()?)
+        let (index, parsed) = (self.inner.index(), Reference::parse(name).ok()?);
+        let Some(digest) = parsed.digest.clone() else {
+            return index.named(&parsed);
+        };
+        let is_open = index.is_open_to(&index.content(name).ok()?, &parsed.name);
+        is_open.then_some((digest, Time::default()))
     }
 
     /// Lists all images in the order of their digests.

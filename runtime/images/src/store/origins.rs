@@ -5,12 +5,14 @@
 //! digests. `wsw_archive::untrusted` has the same rule for files.
 //!
 //! A *pin* is the one exception. It lets one service on this node go on with the image that it has run: on the home of
-//! its volume, or here before an upgrade. It is a tag that no registry can have, so it outlasts the daemon.
+//! its volume, or here before an upgrade. It is a tag that no registry can have, so it outlasts the daemon. It ends
+//! with its service.
 
 use super::Images;
 use super::peers::Peers;
 use super::pull::shown;
 use crate::index::origins::{UNPINNED, pin, pin_of_earlier};
+use std::collections::BTreeSet;
 use wsw_api::access::Provenance;
 use wsw_api::image::Image;
 use wsw_api::reference::Reference;
@@ -48,7 +50,7 @@ impl Unnamed {
     }
 }
 
-/// Returns the image that a manager has under a name with tag. This is the only caller of [`Peers::named`].
+/// Returns the image that a manager has under a name with tag. No other caller of [`Peers::named`] asks for a tag.
 pub(super) async fn resolve(peers: &dyn Peers, name: &Reference) -> Result<PeerName, Unnamed> {
     if name.digest.is_some() {
         return Err(Unnamed::default());
@@ -109,6 +111,28 @@ impl Images {
         for tag in tags.iter().filter(|it| it.starts_with(UNPINNED)) {
             self.set_pin(digest, &pin_of_earlier(service, tag)).await;
         }
+    }
+
+    /// Removes the pins of services that are gone, after which their images are collected like others. A manager
+    /// names all services of the swarm; a worker asks the managers, and keeps its pins without an answer.
+    pub async fn release_pins(&self, services: Option<BTreeSet<ServiceId>>) -> wsw_api::Result<()> {
+        let (pinned, mut gone) = (self.snapshot().pinned_services(), BTreeSet::new());
+        for service in pinned {
+            let is_removed = match (&services, self.peers()) {
+                (Some(services), _) => !services.contains(&service),
+                (None, Some(peers)) => peers.is_removed(service).await,
+                (None, None) => false,
+            };
+            gone.extend(is_removed.then_some(service));
+        }
+        if gone.is_empty() {
+            return Ok(());
+        }
+        let removed = self.change(move |index| {
+            index.remove_pins(&gone);
+            Ok(())
+        });
+        Ok(removed.await?)
     }
 
     async fn set_pin(&self, digest: &str, pin: &str) {

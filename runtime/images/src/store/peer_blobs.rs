@@ -5,6 +5,7 @@
 
 use super::peers::{BlobReader, MAX_DAMAGED, Peers};
 use crate::blobs::Blobs;
+use crate::notes::Note;
 use crate::registry::downloads::{BlobSpec, Downloads, PartialBlob, finish};
 use std::collections::BTreeSet;
 use std::io;
@@ -60,6 +61,8 @@ impl Downloads {
             .map_err(|_| Error::Temporary("the image store is closed".into()))?;
         self.check_room(want.size)?;
         let part = whole.with_extension("part");
+        // A registry may have begun the file, but it is not the source of what follows.
+        Note::Source.remove(&part);
         let (mut avoid, mut suspects) = (BTreeSet::new(), BTreeSet::new());
         let mut last = String::new();
         for _ in 0..MAX_DAMAGED {

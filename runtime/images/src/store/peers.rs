@@ -12,6 +12,7 @@ use super::offers::CodeAnswer;
 use super::origins::{self, Fallback, PeerName, Unnamed};
 use super::peer_blobs::RETRY_DELAY;
 use super::pull::{PullRequest, PullResult, platform_of, shown};
+use super::sharing::is_vouched_for;
 use crate::choose::{self, MAX_DEPTH};
 use crate::digest::same_kind;
 use crate::layout::{ArchiveImage, OCI_MANIFEST, parse};
@@ -25,11 +26,11 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt};
-use wsw_api::NodeId;
 use wsw_api::code::CodeRequest;
 use wsw_api::image::ImageDescriptor;
 use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
+use wsw_api::{NodeId, ServiceId};
 
 /// Failed verifications of one blob before the registry is asked.
 pub(super) const MAX_DAMAGED: usize = 4;
@@ -60,7 +61,7 @@ pub trait Peers: Send + Sync + 'static {
         avoid: &BTreeSet<String>,
     ) -> io::Result<Option<PeerBlob>>;
 
-    /// Returns the image that other nodes have under a full name with tag.
+    /// Returns the image that other nodes have under a full name with a tag or a digest.
     async fn named(&self, name: &str) -> Option<PeerName>;
 
     /// The same for one node.
@@ -74,6 +75,16 @@ pub trait Peers: Send + Sync + 'static {
 
     /// True while this node is a manager itself.
     fn is_manager(&self) -> bool;
+
+    /// True if the swarm has stacks with grants, so that a digest alone gives no right to content.
+    fn guards_images(&self) -> bool {
+        false
+    }
+
+    /// True if a manager says that the swarm has no such service.
+    async fn is_removed(&self, _service: ServiceId) -> bool {
+        false
+    }
 
     /// Returns the same peers, of which this node is always asked.
     fn preferring(&self, _node: NodeId) -> Option<Arc<dyn Peers>> {
@@ -230,6 +241,12 @@ impl Images {
         let Some((digest, bytes, sender)) = manifest(peers, request, top).await? else {
             return Ok(None);
         };
+        // For the chosen image: an index can list any.
+        if let Some(by_digest) = reference.filter(|_| named.is_none())
+            && !is_vouched_for(peers, &by_digest.name, &digest).await
+        {
+            return Ok(None);
+        }
         let manifest: ImageManifest = parse(&bytes, &format!("manifest {digest}"))?;
         let mut area = StagingArea::empty(&self.staging())?;
         let wants = wants(&manifest)?;

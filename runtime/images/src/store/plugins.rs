@@ -47,8 +47,7 @@ impl Images {
             let mut layers = wants(&manifest)?;
             let area = StagingArea::empty(&self.staging())?;
             let (want, path) = (layers.remove(0), area.next_path());
-            self.downloads
-                .fetch(&session, self.blobs(), &want, &path, &Sink::default())
+            self.fetch_blob(&session, &want, &path, &Sink::default())
                 .await?;
             self.downloads.forget([&want.digest]);
             let config = std::fs::read(&path).map_err(|e| Error::io("read a configuration", &e))?;
@@ -81,9 +80,7 @@ impl Images {
         let (area, mut layers) = (StagingArea::empty(&self.staging())?, Vec::new());
         for want in &plugin.layers {
             let path = area.next_path();
-            let fetch = self
-                .downloads
-                .fetch(&plugin.session, self.blobs(), want, &path, sink);
+            let fetch = self.fetch_blob(&plugin.session, want, &path, sink);
             fetch.await.map_err(named(reference))?;
             let file = tokio::fs::File::open(&path).await;
             let new = self

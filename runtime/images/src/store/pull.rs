@@ -16,6 +16,7 @@ use crate::progress::{Sink, short};
 use crate::registry::downloads::BlobSpec;
 use crate::registry::session::ManifestResponse;
 use crate::registry::{Failure, Rights, Session};
+use crate::source::Source;
 use crate::staging::{MAX_JSON, StagingArea};
 use oci_spec::image::{Descriptor, ImageIndex, ImageManifest};
 use wsw_api::image::ImageDescriptor;
@@ -161,8 +162,7 @@ impl Images {
             digest: config.digest().to_string(),
             size: config.size(),
         };
-        self.downloads
-            .fetch(session, self.blobs(), &want, &path, &Sink::default())
+        self.fetch_blob(session, &want, &path, &Sink::default())
             .await?;
         Ok(std::fs::read(&path).map_err(|e| Error::io("read a configuration", &e))?)
     }
@@ -308,7 +308,7 @@ impl Images {
                 Err(failure) if session.is_mirror => {
                     crate::registry::mirrors::skip(&reference, &failure)
                 }
-                Ok(pulled) if session.is_anonymous() => {
+                Ok(pulled) if session.source() == Source::Public => {
                     self.mark_public(&pulled.image).await?;
                     break pulled;
                 }

@@ -19,4 +19,5 @@ mod push;
 mod registry;
 mod registry_faults;
 mod sha512;
+mod sharing;
 mod sparse;

@@ -166,6 +166,13 @@ fn each_way_needs_its_grant(kind: Kind) {
     let disguised = image.replace("blog-app", &format!("shop-x@{}", id.trim_matches('"')));
     refused(ana.wsw(&disguised), "cannot get the image");
     team.line("stack revoke shop --registry localhost").ok();
+    // A node takes the digest for no other repository, even if a registry has vouched for it.
+    let pretext = format!("127.0.0.1:1/app@{}", id.trim_matches('"'));
+    let create = "service create -d --no-resolve-image --restart-condition none --name pretext";
+    team.line(&format!("{create} {pretext}")).ok();
+    let task = team.wait_task("pretext", "rejected");
+    assert!(task.to_string().contains("No such image"), "{task}");
+    team.line("service rm pretext").ok();
     team.line("stack grant shop --share volume:blog_data").ok();
     let standby = "--mount src=blog_data,dst=/x -l wsw.volume.standby=10s";
     refused(ana.wsw(&team.create("shop_web", standby)), "only the owner");

@@ -34,6 +34,7 @@ pub(super) fn managers() -> Vec<Form> {
         incarnation: 2,
         stretch: None,
         spares: false,
+        guards_images: false,
         trust: Some(Trust {
             root: "PEM".into(),
             issuer: issuer(),

@@ -174,6 +174,7 @@ impl Host {
             role,
             managers,
             incarnation: 0,
+            guards_images: false,
         }
     }
 

@@ -1,0 +1,101 @@
+//! Which content of the swarm an image gets without its registry having sent it.
+//!
+//! Nodes keep each blob once, and find it by its digest. In a swarm without grants that is all. One with grants
+//! *guards* its images, because a user could list the digests of another stack in a registry of their own.
+//!
+//! | way to content | in a swarm that guards its images |
+//! |---|---|
+//! | a stored blob or a download, for a manifest of a registry | [`Images::fetch_blob`] asks for a [`Proof`] |
+//! | a stored image, for `NAME@DIGEST` | [`Images::of_repository`]: it has been in that repository, or is public |
+//! | an image of another node, for `NAME@DIGEST` | [`is_vouched_for`]: some node says the same |
+//! | an unpacked layer, for a diff id | in any swarm, `snapshots` checks the image's own blob |
+//! | compiled code and a guest's files | they are made of the image's own blobs |
+//! | an archive | it has to contain all its blobs |
+//!
+//! Invariant: so an image has a name in a repository only if it was given that name, or the repository has its content.
+
+use super::Images;
+use super::peers::Peers;
+use crate::notes::Note;
+use crate::progress::Sink;
+use crate::registry::{BlobSpec, Failure, Session};
+use crate::source::{Proof, Source, is_official, proof};
+use reqwest::Method;
+use reqwest::header::HeaderMap;
+use std::path::Path;
+use wsw_api::image::Image;
+use wsw_api::reference::Reference;
+use wsw_api::runtime::{Error, Result};
+use wsw_archive::files;
+
+impl Images {
+    fn guards_images(&self) -> bool {
+        self.peers().is_some_and(|peers| peers.guards_images())
+    }
+
+    /// Returns the image of a task's spec, unless its name is only a pretext for the digest.
+    pub fn of_repository(&self, reference: &str) -> Result<Image> {
+        let image = self.of_task(reference)?;
+        let is_foreign = |name: Reference| {
+            name.digest.is_some() && !self.snapshot().is_open_to(&image.digest, &name.name)
+        };
+        match self.guards_images() && Reference::parse(reference).is_ok_and(is_foreign) {
+            true => Err(Error::NoSuchImage(reference.to_owned())),
+            false => Ok(image),
+        }
+    }
+
+    /// Gets one blob of a registry's manifest to `target`, without a download if that is allowed.
+    pub(super) async fn fetch_blob(
+        &self,
+        session: &Session,
+        want: &BlobSpec,
+        target: &Path,
+        sink: &Sink,
+    ) -> Result<(), Failure> {
+        let work = Box::pin(async {
+            let sources = || self.snapshot().sources_of(&want.digest);
+            let is_shared = !self.guards_images() || is_proven(session, want, &sources()).await;
+            if !is_shared {
+                self.discard_foreign_download(session, want).await?;
+            }
+            let stored = is_shared.then(|| self.blobs().path(&want.digest));
+            (self.downloads.fetch(session, stored, want, target, sink)).await
+        });
+        self.downloads.exclusively(want, work).await
+    }
+
+    /// Deletes what others have sent of a blob: a registry could complete it with a few guessed bytes.
+    async fn discard_foreign_download(&self, session: &Session, want: &BlobSpec) -> Result<()> {
+        let whole = self.downloads.path(&want.digest);
+        for file in [whole.with_extension("part"), whole] {
+            let sources = Vec::from_iter(Note::Source.read(&file).map(Source::from_note));
+            if !is_proven(session, want, &sources).await {
+                files::remove(&file).map_err(|e| Error::io("discard a download", &e))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// True if the repository of a session may have a blob from these sources without sending it.
+async fn is_proven(session: &Session, want: &BlobSpec, sources: &[Source]) -> bool {
+    match proof(session.name(), sources) {
+        Proof::Nothing => true,
+        Proof::Word => match session.url(&format!("blobs/{}", want.digest)) {
+            Ok(url) => (Box::pin(session.send(Method::HEAD, url, HeaderMap::new())).await).is_ok(),
+            Err(_) => false,
+        },
+        Proof::Bytes => false,
+    }
+}
+
+/// True if the image with this digest may be taken from other nodes for a repository.
+pub(super) async fn is_vouched_for(peers: &dyn Peers, repository: &str, digest: &str) -> bool {
+    if !peers.guards_images() || is_official(repository) {
+        return true;
+    }
+    // A node of version 0.4.0 answers for the tag `latest`.
+    let named = peers.named(&format!("{repository}@{digest}")).await;
+    named.is_some_and(|it| it.digest == digest)
+}
