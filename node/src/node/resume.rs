@@ -47,6 +47,9 @@ impl Node {
             Err(_) => None,
         };
         let kept = Arc::new(Record::new(self.paths.clone(), record.clone()));
+        if record.guards_images {
+            self.runtime.images().guard_early();
+        }
         if let Some(control) = without_manager {
             // A manager with a wrong clock would write its time into the cluster's state.
             let worker = self.start_worker(&record, identity.as_ref().ok()).await?;

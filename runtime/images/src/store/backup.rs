@@ -70,10 +70,10 @@ impl Images {
     /// Puts the blobs of a service's image into a directory, from this node or from others. Returns its
     /// digest; none if no node has it.
     pub async fn export(&self, image: &str, to: &Path) -> Result<Option<String>> {
-        let (to, named) = (Directory(to), Reference::parse(image)?.digest);
+        let (to, reference) = (Directory(to), Reference::parse(image)?);
         let here =
             || (self.snapshot().list_of(image)).or_else(|| Some(self.of_task(image).ok()?.digest));
-        let top = match named.or_else(here) {
+        let top = match reference.digest.clone().or_else(here) {
             Some(top) => top,
             None if let Some(found) = self.look_at_peers(image).await => found.digest,
             None => return Ok(None),
@@ -83,7 +83,13 @@ impl Images {
         }
         let mut has_any = false;
         for digest in entries(&to.read(&top).await?).unwrap_or_else(|| vec![top.clone()]) {
-            has_any |= self.put_image(&digest, &to).await?;
+            let is_saved = self.put_image(&digest, &to).await?;
+            // A restore would give the name to any entry that it finds in the directory.
+            let is_by_digest = is_saved && reference.digest.is_some();
+            if is_by_digest && !self.may_have(&reference.name, &digest).await {
+                return Ok(None);
+            }
+            has_any |= is_saved;
         }
         Ok(has_any.then_some(top))
     }

@@ -113,6 +113,8 @@ pub struct Images {
     downloads: Downloads,
     /// Asked before a registry; `None` if this node is not in a swarm.
     peers: RwLock<Option<Arc<dyn Peers>>>,
+    /// The node's swarm guards its images, and `peers` is not set yet.
+    guards_early: AtomicBool,
     /// Pulls that tasks wait for, by image and credentials.
     pulls: Shared<Result<PullResult>>,
     pull_counts: PullCounts,
@@ -174,6 +176,7 @@ impl Images {
             downloads: Downloads::open(root, trust.transfers)?,
             trust,
             peers: RwLock::default(),
+            guards_early: AtomicBool::new(false),
             pulls: Shared::default(),
             pull_counts: PullCounts::default(),
             compilations: Shared::default(),
@@ -188,6 +191,7 @@ impl Images {
     /// Sets the nodes that are asked for parts of images from now on.
     pub fn set_peers(&self, peers: Option<Arc<dyn Peers>>) {
         *self.peers.write() = peers;
+        self.guards_early.store(false, Ordering::SeqCst);
     }
 
     fn peers(&self) -> Option<Arc<dyn Peers>> {

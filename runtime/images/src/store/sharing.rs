@@ -8,6 +8,7 @@
 //! | a stored blob or a download, for a manifest of a registry | [`Images::fetch_blob`] asks for a [`Proof`] |
 //! | a stored image, for `NAME@DIGEST` | [`Images::of_repository`]: it has been in that repository, or is public |
 //! | an image of another node, for `NAME@DIGEST` | [`is_vouched_for`]: some node says the same |
+//! | a backup of the swarm, whose restore gives an image its name | [`Images::may_have`]: one of these two |
 //! | an unpacked layer, for a diff id | in any swarm, `snapshots` checks the image's own blob |
 //! | compiled code and a guest's files | they are made of the image's own blobs |
 //! | an archive | it has to contain all its blobs |
@@ -23,14 +24,32 @@ use crate::source::{Proof, Source, is_official, proof};
 use reqwest::Method;
 use reqwest::header::HeaderMap;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use wsw_api::image::Image;
 use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
 
 impl Images {
+    /// Guards the images until the peers are set, which then decide. A node's tasks may start before that.
+    pub fn guard_early(&self) {
+        self.guards_early.store(true, Ordering::SeqCst);
+    }
+
     fn guards_images(&self) -> bool {
-        self.peers().is_some_and(|peers| peers.guards_images())
+        self.guards_early.load(Ordering::SeqCst)
+            || self.peers().is_some_and(|peers| peers.guards_images())
+    }
+
+    /// True if this node or another one says that a repository may have the image with this digest.
+    pub(super) async fn may_have(&self, repository: &str, digest: &str) -> bool {
+        if !self.guards_images() || self.snapshot().is_open_to(digest, repository) {
+            return true;
+        }
+        match self.peers() {
+            Some(peers) => is_vouched_for(&*peers, repository, digest).await,
+            None => false,
+        }
     }
 
     /// Returns the image of a task's spec, unless its name is only a pretext for the digest.

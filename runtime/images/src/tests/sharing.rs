@@ -226,9 +226,13 @@ async fn other_nodes_give_an_image_only_for_its_repository() {
         ensure(&here, &own).await.unwrap();
         ensure(&here, &foreign).await.unwrap_err();
         let here = here.reopen();
-        here.images.set_peers(Some(Arc::new(Swarm(Store::new()))));
-        let found = [own, foreign].map(|it| here.images.of_repository(&it).is_ok());
-        assert_eq!(found, [true, false]);
+        here.images.guard_early();
+        for (reference, is_own) in [(own, true), (foreign, false)] {
+            assert_eq!(here.images.of_repository(&reference).is_ok(), is_own);
+            let backup = tempfile::tempdir().unwrap();
+            let saved = Box::pin(here.images.export(&reference, backup.path())).await;
+            assert_eq!(saved.unwrap().is_some(), is_own, "{reference}");
+        }
     }
 }
 
