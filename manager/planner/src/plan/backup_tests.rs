@@ -295,3 +295,32 @@ fn swarm_backs_up_its_state_at_once_and_each_volume_that_does_not_opt_out() {
         assert_eq!(running, (!opts_out).then(repository));
     }
 }
+
+#[test]
+fn a_home_without_tags_gives_a_stack_no_snapshots_of_others() {
+    use wsw_api::feature::{Feature, announce};
+    let (mut world, id) = scheduled();
+    world.update(id, |spec| {
+        (spec.annotations.labels).insert(wsw_api::labels::BACKUP_KEEP.into(), "5".into());
+    });
+    let add = vec![wsw_api::access::Grant::parse("own", "volume:data").unwrap()];
+    let (stack, remove) = ("shop".into(), Vec::new());
+    (world.write(Write::ChangeGrants { stack, add, remove })).unwrap();
+    world.set_node(1, |node| {
+        let description = std::sync::Arc::make_mut(&mut node.description);
+        announce(description, Feature::Owners.level() - 1);
+    });
+
+    let (name, repository) = ("data".into(), repository());
+    (world.write(Write::BackUpVolume { name, repository })).unwrap();
+    assert!(backups(&world).running.unwrap().keep.is_empty());
+    end(&mut world, done());
+
+    let has = |id: &str| {
+        let (id, at, owner) = (id.into(), Time(1), None);
+        let snapshot = wsw_api::volume::Snapshot { id, at, owner };
+        crate::access::has_snapshot(&world.store, "data", &snapshot)
+    };
+    assert!(has("0123abcd99"));
+    assert!(!has("fedc987699"));
+}

@@ -12,7 +12,6 @@ use super::work::Work;
 use crate::backups::{self, Configured};
 use crate::{Mint, Store, access, backup_keys};
 use std::collections::BTreeMap;
-use wsw_api::access::{Kind, Name};
 use wsw_api::automation::Schedule;
 use wsw_api::entry::Change;
 use wsw_api::feature::Feature;
@@ -86,15 +85,11 @@ pub(super) fn backup(
 }
 
 /// Gives the backup of a volume its owner. A home of version 0.4.0 writes no tags, and would remove the snapshots
-/// of any owner. Others may have some if the stack owns the volume only by a pattern.
+/// of any owner. The repository may have those of an earlier volume, so that home removes none.
 fn owned(view: &Store, claim: &VolumeClaim, mut backup: Backup) -> Backup {
     backup.owner = access::snapshot_owner(view, &claim.name);
     if backup.owner.is_some() && check_version(view, &claim.node, Feature::Owners).is_err() {
-        let name = Name::new(Kind::Volume, claim.name.as_str());
-        match view.owners().contains_key(&name) {
-            true => backup.owner = None,
-            false => backup.keep.clear(),
-        }
+        backup.keep.clear();
     }
     backup
 }
