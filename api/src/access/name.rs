@@ -131,6 +131,11 @@ impl Name {
         self.covers(other) || other.covers(self)
     }
 
+    /// True if a stack takes it by itself only with its own prefix.
+    pub fn needs_prefix(&self) -> bool {
+        self.is_pattern() || matches!(self.kind, Kind::Image | Kind::Service)
+    }
+
     /// True if it begins with the name of the stack and a separator. That alone proves no ownership.
     pub fn has_prefix(&self, stack: &str) -> bool {
         let rest = self.stem().strip_prefix(stack);
@@ -155,6 +160,9 @@ pub struct Remains {
     pub heir: Option<String>,
     /// Index of the log at which it was recorded.
     pub index: u64,
+    /// The snapshots without a tag are the heir's: it has deleted the volume that they are of.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_untagged: bool,
 }
 
 /// Returns the longest of the stacks that the name begins with: `shop_x` and not `shop` for `shop_x_db`.

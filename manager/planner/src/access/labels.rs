@@ -5,7 +5,7 @@
 
 use super::asks::{Ask, Asks};
 use crate::store::places;
-use wsw_api::access::{Grant, Kind};
+use wsw_api::access::{Grant, Kind, stack_of};
 use wsw_api::automation::Automation;
 use wsw_api::host_labels::SERVICE;
 use wsw_api::labels::{self, Id, Labels, PREFIX};
@@ -152,11 +152,12 @@ impl Asks<'_> {
         self.privileged_if(field, hooks.iter().any(|hook| hook.privileged));
     }
 
-    /// A dependency that does not exist yet reveals nothing.
+    /// A dependency that does not exist yet is checked when the planner looks it up.
     fn dependencies(&mut self, field: &str, all: &Labels) {
         for dependency in Automation::of_stored(all).after {
-            let mut names = dependency.names(all).into_iter();
-            if let Some(name) = names.find(|name| self.view.service_by_name(name).is_some()) {
+            let stack = stack_of(&self.spec.annotations.labels);
+            let name = (self.view).full_name(stack, Kind::Service, &dependency.service);
+            if self.view.service_by_name(&name).is_some() {
                 self.uses(field, Kind::Service, &name);
             }
         }

@@ -5,7 +5,8 @@
 //!           labels, hosts
 //! write ──> users: the role, and the stack of the old and of the new object
 //! ```
-//! `owners` lists who owns what, and `memory` has the limit of a stack.
+//! `owners` lists who owns what, `references` keeps a name from catching what others mean by it, and `memory` has
+//! the limit of a stack.
 //!
 //! Invariants: grants bind every writer, because a user may change a service that an administrator wrote. They
 //! are an allow list: a new field, label or write does not compile without a decision here. A refusal has no
@@ -24,6 +25,9 @@ mod needs;
 mod owner_tests;
 mod owners;
 #[cfg(test)]
+mod reference_tests;
+mod references;
+#[cfg(test)]
 mod tests;
 mod users;
 
@@ -38,5 +42,6 @@ pub(crate) use needs::{check_network, check_service};
 pub use needs::{check_services, check_task, missing, require};
 pub use owners::{build_rules, has_snapshot, image_rules, images_of};
 pub(crate) use owners::{is_borrowed, snapshot_owner, steers};
+pub(crate) use references::{check_family, check_reference};
 pub(crate) use users::authorize;
 pub use users::check_repository;

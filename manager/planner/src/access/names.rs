@@ -49,6 +49,14 @@ impl<'a> Others<'a> {
         let secrets = receivers.all().map(|(_, receiver)| receiver.secret);
         let secrets = secrets.chain(view.backup_settings().secret.map(Into::into));
         used.extend(secrets.map(|name| Name::new(Kind::Secret, name)));
+        let acme = view.gateway_settings().unwrap_or_default().acme;
+        used.extend(acme.key_secret.map(|name| Name::new(Kind::Secret, name)));
+        // A volume without labels goes on with the secret of its last backup.
+        let claims = view.volume_claims();
+        let foreign =
+            claims.filter(|it| view.owner(&Name::new(Kind::Volume, &*it.name)) != Some(stack));
+        let saved = foreign.filter_map(|it| it.backups.last.as_ref());
+        used.extend(saved.map(|(it, _)| Name::new(Kind::Secret, it.secret.as_str())));
         let mut stacks = view.stacks();
         stacks.insert(stack);
         Self {
@@ -102,13 +110,12 @@ impl<'a> Others<'a> {
         };
         let claims = view.volume_claims().map(|claim| &claim.name);
         let mut volumes = claims.chain(view.strays().map(|(_, stray)| &stray.name));
-        let needs_prefix = name.is_pattern() || matches!(name.kind, Kind::Image | Kind::Service);
         if self.is_foreign(name) {
             return Some(Obstacle::Foreign);
         }
         // `shop_*` would keep all names from a later stack `shop_x`.
         let is_all = name.is_pattern() && name.stem().len() <= self.stack.len() + 1;
-        let is_unknown = (needs_prefix && self.nearest(name).is_none())
+        let is_unknown = (name.needs_prefix() && self.nearest(name).is_none())
             || is_all
             || self.has_remains(name)
             || self.is_expected(name)
@@ -224,14 +231,9 @@ pub(super) fn check_new(view: &Store, stack: &str, name: &Name) -> Result<()> {
 
 /// Refuses an update that moves an object into or out of a stack with grants.
 pub(crate) fn check_same_stack(view: &Store, old: &Labels, new: &Labels) -> Result<()> {
-    let (old, new) = (stack_of(old), stack_of(new));
-    match view
-        .guarded(old)
-        .or(view.guarded(new))
-        .filter(|_| old != new)
-    {
-        None => Ok(()),
-        Some(_) => Err(Error::forbidden(format!(
+    match view.has_same_owner(old, new) {
+        true => Ok(()),
+        false => Err(Error::forbidden(format!(
             "label {STACK}: an object cannot enter or leave a stack with grants"
         ))),
     }

@@ -5,6 +5,7 @@ use super::hosts;
 use super::memory::{self, most_tasks};
 use super::names::{Others, check_same_stack};
 use super::owners::{borrowed, image_rules, is_borrowed, wants_to_steer};
+use super::references::{check_references, check_unclaimed};
 use crate::Store;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +62,7 @@ fn needs(view: &Store, stack: &str, specs: &[&ServiceSpec]) -> Result<Needs> {
                 }
                 Ask::Backups(_) => None,
                 Ask::Use(name) if view.may_use(stack, &name) => None,
-                // A release creates its services one after the other.
+                // A release creates its services one after the other. `check_unclaimed` keeps the name from others.
                 Ask::Use(name)
                     if name.kind == Kind::Service
                         && view.service_by_name(&name.name).is_none()
@@ -174,29 +175,14 @@ pub(crate) fn check_service(
             && !spec.mode.is_job()
             && most_tasks(view, spec) <= most_tasks(view, old)
     };
-    match stack_of(labels) {
-        _ if view.grants().is_empty() || old.is_some_and(is_reduction) => Ok(()),
-        Some(stack) if view.grants().contains_key(stack) => check_services(view, stack, &[spec]),
-        Some(stack) => check_collisions(view, stack, spec),
-        None => Ok(()),
+    if view.grants().is_empty() || old.is_some_and(is_reduction) {
+        return Ok(());
     }
-}
-
-/// A stack without grants may use the objects of others, but not by accident.
-fn check_collisions(view: &Store, stack: &str, spec: &ServiceSpec) -> Result<()> {
-    for name in Asks::of(view, spec).names() {
-        let Some(owner) = view.guarded(view.owner(&name)) else {
-            continue;
-        };
-        if matches!(name.kind, Kind::Volume | Kind::Store) && name.has_prefix(stack) {
-            return Err(Error::conflict(format!(
-                "{} {} belongs to stack {owner}; give that of {stack} another name",
-                name.kind.as_str(),
-                name.name
-            )));
-        }
+    match view.guarded(stack_of(labels)) {
+        Some(stack) => check_services(view, stack, &[spec])?,
+        None => check_references(view, old, spec)?,
     }
-    Ok(())
+    check_unclaimed(view, old, spec)
 }
 
 /// True if an update only scales, stops, starts or restarts a service.

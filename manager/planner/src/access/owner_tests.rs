@@ -123,6 +123,12 @@ fn a_stack_has_only_the_snapshots_that_were_made_for_it() {
     assert!(has(&world, None) && !has(&world, Some("stack blog")));
     world.apply(vec![Change::RemoveVolumeClaim("shop_eu_rows".into())]);
     assert!(has(&world, None));
+    // A name that was only given and withdrawn again leaves the stack none.
+    for owner in [Some("shop".into()), None] {
+        let rows = vec![(volume("shop_eu_rows"), owner)];
+        world.apply(vec![Change::SetOwners(rows)]);
+    }
+    assert!(!has(&world, None));
 }
 
 #[test]

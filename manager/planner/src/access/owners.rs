@@ -18,6 +18,27 @@
 //! | the image behind a tag, digest or ID | who built it, how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
 //! | the parts of an image | the repositories in which a node has had them | `images`: `store/sharing.rs`, for every pull and copy |
 //! | cache of builds | the stack and its generation | [`build_rules`] |
+//!
+//! A user can write a name before others do, as an object or as a reference. `references` has the rule for both orders.
+//!
+//! | reference | a user's object came first | a user's reference came first |
+//! |---|---|---|
+//! | joined service | `check_reference` | `check_unclaimed` refuses the service |
+//! | `wsw.after`, service in a route | `Store::full_name`, `check_reference` | `Store::service_of_label`, at each lookup |
+//! | original of a one-off task | `check_reference` | read only when the copy is written |
+//! | network of a service or standalone container | `check_reference` | it is an id |
+//! | secret or config of a service | `check_reference` | it is an id |
+//! | their versions | `check_family`, and a rollover stays with one owner | `Store::may_read` |
+//! | secret or config in a label | `Store::full_name`, `check_reference` | it has to exist, and `Store::may_read` |
+//! | secret of the swarm's backups, alerts or ACME account | `check_reference`, and `names` keeps it taken | users write none |
+//! | secret of a source | `secret_of_source`, at each lookup | users write none |
+//! | volume, store, image | `check_reference` | the reference takes the name |
+//! | DNS name | `check_unclaimed`, for the full name of a service | `hosts`; a short name in a shared network is anybody's |
+//! | host of a route | `hosts`: it needs a grant | the same |
+//! | stack, project, source, standalone container | only administrators name them | users name none |
+//!
+//! Not checked are the names in an administrator's commands about one object, such as `volume import`, and the volumes
+//! of standalone containers, which no manager sees.
 
 use super::asks::Asks;
 use crate::Store;
@@ -29,6 +50,9 @@ use wsw_api::labels::ONE_OFF;
 use wsw_api::spec::{Mount, ServiceSpec};
 use wsw_api::volume::Snapshot;
 use wsw_api::volume::settings::{StandbySettings, moves_on_drain};
+
+/// Digits of the ID of a snapshot that an old restic reports.
+const SHORT_ID: usize = 8;
 
 /// True if a stack with grants uses a volume or service that is another's.
 pub(crate) fn is_borrowed(view: &Store, spec: &ServiceSpec, name: &Name) -> bool {
@@ -121,11 +145,18 @@ pub(crate) fn snapshot_owner(view: &Store, volume: &str) -> Option<String> {
 pub fn has_snapshot(view: &Store, volume: &str, snapshot: &Snapshot) -> bool {
     let name = Name::new(Kind::Volume, volume);
     // The stack has deleted a volume of its own whose snapshots have no tags.
-    let heir = view.remains().get(&name).and_then(|it| it.heir.as_deref());
+    let remains = view.remains().get(&name).filter(|it| it.has_untagged);
+    let heir = remains.and_then(|it| it.heir.as_deref());
     let is_heir = heir.is_some() && heir == view.owner(&name);
+    let owner = identity_of_owner(view, volume);
+    // A home of version 0.4.0 writes no tag, but the claim says for whom its last snapshot was made.
+    let last = (view.volume_claim(volume)).and_then(|it| it.backups.last.as_ref());
+    let is_last = last.is_some_and(|(_, it)| {
+        it.owner == owner && it.id.len() >= SHORT_ID && snapshot.id.starts_with(&it.id)
+    });
     match &snapshot.owner {
-        Some(_) => snapshot.owner == identity_of_owner(view, volume),
-        None => is_heir || snapshot_owner(view, volume).is_none(),
+        Some(_) => snapshot.owner == owner,
+        None => is_heir || is_last || snapshot_owner(view, volume).is_none(),
     }
 }
 

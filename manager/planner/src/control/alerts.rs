@@ -2,9 +2,11 @@
 
 use super::Decision;
 use crate::Store;
+use crate::access::check_reference;
 use crate::refusal::invalid;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
 use wsw_api::alert::settings::{CONFIG, HEARTBEAT, Settings};
 use wsw_api::alert::{self, Address, Alert, MAX_MUTE, MAX_MUTE_DAYS, MAX_MUTES};
 use wsw_api::entry::{Change, Outcome};
@@ -38,6 +40,7 @@ pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec)
         view.require(Feature::Alerts)?;
         let settings = Settings::parse(content).map_err(|error| invalid(error.message))?;
         for (user, receiver) in settings.all() {
+            check_reference(view, None, &Name::new(Kind::Secret, &*receiver.secret))?;
             let section = if user == HEARTBEAT { "" } else { "receivers." };
             view.address_of(&receiver).map_err(|why| {
                 invalid(format!("config {CONFIG}: {section}{user}.secret: {why}"))

@@ -6,10 +6,12 @@
 
 use super::Decision;
 use crate::Store;
+use crate::access::check_reference;
 use crate::plan::no_address;
 use crate::refusal::{Code, invalid, refuse};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
@@ -38,6 +40,9 @@ pub(super) fn attach(view: &Store, node: &NodeId, wanted: &WantedAttachment) -> 
     }
     check_names(&wanted.names)?;
     let old = view.container(&network.id, &wanted.container);
+    if old.is_none() {
+        check_reference(view, None, &Name::new(Kind::Network, network.name()))?;
+    }
     let address = match (wanted.address, old) {
         (None, Some(old)) => old.address,
         (Some(wanted), Some(old)) if old.address == wanted => wanted,

@@ -2,10 +2,12 @@
 
 use super::Decision;
 use crate::Store;
+use crate::access::check_reference;
 use crate::gateway::{Routing, certificates, has_labels, why_disabled};
 use crate::refusal::{invalid, out_of_sequence};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
 use wsw_api::control::Write;
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
@@ -109,6 +111,9 @@ pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec)
             Settings::parse(spec.data.reveal()).map_err(|error| invalid(error.message))?;
         if Settings::needs_front_door(spec.data.reveal()) {
             view.require(Feature::FrontDoor)?;
+        }
+        if let Some(secret) = &settings.acme.key_secret {
+            check_reference(view, None, &Name::new(Kind::Secret, secret.as_str()))?;
         }
         for own in view.nodes().map(|node| &node.description) {
             if let Ok(address) = own.addr.parse().map(|it: SocketAddr| it.ip())

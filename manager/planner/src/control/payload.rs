@@ -7,7 +7,7 @@
 //! Never: puts content into an error text.
 
 use super::Decision;
-use crate::access::check_same_stack;
+use crate::access::{check_family, check_same_stack};
 use crate::refusal::{Code, invalid, out_of_sequence, refuse};
 use crate::{Mint, Store};
 use std::sync::Arc;
@@ -64,6 +64,9 @@ pub(super) fn create(
         ));
     }
     // A name that is used again belongs to the family that began with it, if versions of it exist.
+    if earlier.is_none() {
+        check_family(view, (kind, name), &spec.annotations.labels)?;
+    }
     let family = earlier.map_or(name, |earlier| earlier.family.as_str());
     let payload = next_version(view, (kind, family), spec, rollover, mint);
     let id = payload.id;

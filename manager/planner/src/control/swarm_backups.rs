@@ -1,11 +1,13 @@
 //! Checks of the swarm's settings for backups, and writes that begin and end its own.
 
 use super::Decision;
+use crate::access::check_reference;
 use crate::plan::swarm_backups;
 use crate::refusal::{Code, invalid, refuse};
 use crate::{Mint, Store, backups};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
@@ -38,6 +40,9 @@ pub(super) fn check_labels(view: &Store, old: &Labels, new: &Labels) -> Result<(
         (Some(to), Some(secret)) => {
             backups::credentials_of(view, secret)
                 .map_err(|why| invalid(format!("label {BACKUP_SECRET}: {why}")))?;
+            if view.backup_settings().secret != Some(secret) {
+                check_reference(view, None, &Name::new(Kind::Secret, secret))?;
+            }
             let kept = backups::state_repository(view).filter(|it| it.secret == secret);
             let url = backups::url(to, STATE_REPOSITORY);
             match kept.is_some_and(|kept| backups::secret_for(view, &kept, &url).is_err()) {

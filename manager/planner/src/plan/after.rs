@@ -14,6 +14,7 @@ use super::work::Work;
 use crate::Store;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::access::stack_of;
 use wsw_api::automation::{Condition, Dependency};
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::object::{Service, UpdateState};
@@ -56,10 +57,8 @@ fn has_begun(work: &Work<'_>) -> bool {
 
 fn unmet(work: &Work<'_>, dependency: &Dependency) -> Option<Hold> {
     let Dependency { service, condition } = dependency;
-    let names = dependency.names(&work.service.spec.annotations.labels);
-    let found = names
-        .iter()
-        .find_map(|name| work.view.service_by_name(name));
+    let stack = stack_of(&work.service.spec.annotations.labels);
+    let found = work.view.service_of_label(stack, service);
     let text = format!("{WAITS} {service} to be {condition}");
     match found {
         None => Some(Hold {

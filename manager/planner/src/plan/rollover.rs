@@ -116,6 +116,10 @@ fn replace(view: &Store, references: &mut [PayloadRef], new: &Payload) -> bool {
     let version = |reference: &PayloadRef| {
         view.payload(&reference.id)
             .filter(|known| known.kind == new.kind && known.family == new.family)
+            // Version 0.4.0 let the versions of two stacks become one family.
+            .filter(|known| {
+                view.has_same_owner(&known.spec.annotations.labels, &new.spec.annotations.labels)
+            })
             .map(|known| known.version)
     };
     let latest = references.iter().filter_map(version).max();

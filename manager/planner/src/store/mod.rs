@@ -28,6 +28,7 @@ mod nodes;
 mod pairs;
 mod payload;
 pub(crate) mod places;
+mod references;
 mod releases;
 mod remains;
 mod restricted;

@@ -1,8 +1,7 @@
 //! The places of backups and their secrets. Only administrators see those of the swarm.
 
 use super::Store;
-use wsw_api::automation::STACK;
-use wsw_api::payload::PayloadKind;
+use wsw_api::access::{Kind, stack_of};
 use wsw_api::spec::ServiceSpec;
 
 /// Label of a swarm that was restored as a copy: the place of the original's repositories.
@@ -37,10 +36,7 @@ pub(crate) fn without_place(text: &str, place: &str) -> String {
 
 /// Returns the name of the secret that a label means. One of the service's stack comes first.
 pub(crate) fn secret_name(view: &Store, spec: &ServiceSpec, given: &str) -> String {
-    let stack = spec.annotations.labels.get(STACK);
-    let in_stack = stack.map(|stack| format!("{stack}_{given}"));
-    let exists = |name: &String| view.payload_by_name(PayloadKind::Secret, name).is_some();
-    in_stack.filter(exists).unwrap_or_else(|| given.to_owned())
+    view.full_name(stack_of(&spec.annotations.labels), Kind::Secret, given)
 }
 
 /// A repository for each volume: no two nodes create or lock the same one.

@@ -31,7 +31,12 @@ impl Store {
         let has_remains = name.kind != Kind::Store;
         if has_remains && self.knows(Feature::Owners) && self.remains.len() < MAX_REMAINS {
             let (heir, index) = (heir.map(str::to_owned), self.index);
-            self.remains.insert(name, Remains { heir, index });
+            let remains = Remains {
+                heir,
+                index,
+                has_untagged: false,
+            };
+            self.remains.insert(name, remains);
         }
     }
 
@@ -45,7 +50,10 @@ impl Store {
         let is_untagged = (backups.last.as_ref()).is_some_and(|(_, it)| it.owner.is_none());
         let owner = self.owner(&name).map(str::to_owned);
         if is_untagged || (has_any && owner.is_none()) {
-            self.leave(name, owner.as_deref());
+            self.leave(name.clone(), owner.as_deref());
+            if let Some(remains) = self.remains.get_mut(&name) {
+                remains.has_untagged = owner.is_some();
+            }
         }
     }
 

@@ -14,6 +14,7 @@ pub fn all() -> Vec<Form> {
     let left = |heir: Option<&str>| Remains {
         heir: heir.map(Into::into),
         index: 7,
+        has_untagged: false,
     };
     let snapshot = Snapshot {
         remains: vec![

@@ -6,7 +6,7 @@ use super::super::Store;
 use super::{Input, Routes};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::access::{Grant, Kind, Name, identity};
+use wsw_api::access::{Grant, Kind, identity};
 use wsw_api::automation::STACK;
 use wsw_api::gateway::labels::{self, Owner};
 use wsw_api::gateway::route::{Matcher, Route, Rule, Target, Tls};
@@ -98,10 +98,7 @@ impl Services for Lookup<'_> {
     fn find(&self, stack: Option<&str>, host: &str) -> Option<ServiceId> {
         let (view, name) = (self.view, host.strip_prefix("tasks.").unwrap_or(host));
         self.note(stack, name);
-        let found = full_names(stack, name).find_map(|name| view.service_by_name(&name))?;
-        let name = Name::new(Kind::Service, found.name());
-        let is_allowed = (view.guarded(stack)).is_none_or(|stack| view.may_use(stack, &name));
-        is_allowed.then_some(found.id)
+        view.service_of_label(stack, name).map(|it| it.id)
     }
 
     /// What a stack with grants defines counts for no other, and it uses what others define only if that is
@@ -145,7 +142,8 @@ impl Store {
         kind: PayloadKind,
         name: &str,
     ) -> Option<&Payload> {
-        full_names(stack(spec), name).find_map(|name| Some(&**self.payload_by_name(kind, &name)?))
+        let name = self.full_name(stack(spec), kind.into(), name);
+        self.payload_by_name(kind, &name).map(|it| &**it)
     }
 }
 

@@ -1,0 +1,147 @@
+//! A name that a user has written first catches nothing of others.
+
+use super::tests::{create, grant, service, world};
+use crate::fixture::{World, attachments, network_spec, payload_ref, payload_spec, spec};
+use crate::store::places::secret_name;
+use std::sync::Arc;
+use wsw_api::automation::STACK;
+use wsw_api::control::Write;
+use wsw_api::entry::Change;
+use wsw_api::labels::{IPC, PID};
+use wsw_api::network::NetworkAttachment;
+use wsw_api::payload::{Payload, PayloadKind, VERSION_OF};
+use wsw_api::spec::{Mount, MountKind, ServiceSpec};
+
+const OF_SHOP: (&str, &str) = (STACK, "shop");
+
+fn refusal(world: &mut World, write: Write) -> String {
+    world.write(write).unwrap_err().message
+}
+
+fn network_of_shop(world: &mut World, name: &str) -> Vec<NetworkAttachment> {
+    let mut spec = Box::new(network_spec(name, &[]));
+    spec.annotations.labels.insert(STACK.into(), "shop".into());
+    world.write(Write::CreateNetwork { spec }).unwrap();
+    attachments(&[world.store.network_by_name(name).unwrap().id])
+}
+
+fn reading(secret: &Payload) -> ServiceSpec {
+    let mut spec = spec("agent", 1);
+    spec.task.container.payloads = vec![payload_ref(secret.kind, secret.id, secret.name())];
+    spec
+}
+
+#[test]
+fn a_new_secret_does_not_join_the_versions_of_another_stack() {
+    let mut world = world();
+    let first = world.create_secret("script", "1", &[OF_SHOP]);
+    world.create_secret("shop_notes", "2", &[OF_SHOP, (VERSION_OF, "script")]);
+    world.settle();
+    world.write(Write::RemovePayload { id: first.id }).unwrap();
+    let (kind, spec) = (first.kind, Box::new(payload_spec("script", "3", &[])));
+    let why = refusal(&mut world, Write::CreatePayload { kind, spec });
+    assert!(why.contains("belong to another stack"), "{why}");
+
+    // Version 0.4.0 has allowed that.
+    let joined = Payload {
+        spec: payload_spec("script", "3", &[]),
+        version: 3,
+        ..(*first).clone()
+    };
+    world.apply(vec![Change::PutPayload(Arc::new(joined.clone()))]);
+    let agent = world.create(reading(&joined));
+    world.create_secret("shop_notes", "4", &[OF_SHOP, (VERSION_OF, "shop_notes")]);
+    world.settle();
+    let task = &world.store.service(&agent).unwrap().spec.task;
+    assert_eq!(task.container.payloads[0].id, joined.id);
+}
+
+#[test]
+fn a_service_that_others_wait_to_join_needs_their_share() {
+    let mut world = world();
+    let mut side = service("shop", "side");
+    let joins = [(PID, "service:shop_eu_db"), (IPC, "service:shop_backup")];
+    (side.task.container.labels).extend(joins.map(|(name, it)| (name.into(), it.into())));
+    world.create(side);
+    for later in [service("shop_eu", "db"), spec("shop_backup", 1)] {
+        let why = refusal(&mut world, create(later));
+        assert!(why.contains("waits to join"), "{why}");
+    }
+    world.create(service("shop", "backup"));
+    grant(&mut world, "shop", &[("share", "service:shop_eu_db")]);
+    world.create(service("shop_eu", "db"));
+}
+
+#[test]
+fn an_administrator_gets_the_object_of_a_stack_only_by_a_name_that_says_so() {
+    let mut world = world();
+    let attached = |world: &mut World, stack: &str, network: &str| {
+        let mut spec = service(stack, "db");
+        spec.task.networks = network_of_shop(world, network);
+        spec
+    };
+    let plain = attached(&mut world, "wiki", "shop_default");
+    world.create(plain);
+
+    grant(&mut world, "shop", &[("own", "volume:data")]);
+    let mut mounting = spec("ledger", 1);
+    mounting.task.container.mounts.push(Mount {
+        kind: MountKind::Volume,
+        source: "data".into(),
+        target: "/data".into(),
+        ..Mount::default()
+    });
+    let secret = world.create_secret("script", "1", &[OF_SHOP]);
+    for (spec, share) in [
+        (
+            attached(&mut world, "pay", "pay_default"),
+            "network:pay_default",
+        ),
+        (
+            attached(&mut world, "shop_eu", "shop_eu_default"),
+            "network:shop_eu_default",
+        ),
+        (mounting, "volume:data"),
+        (reading(&secret), "secret:script"),
+    ] {
+        let why = refusal(&mut world, create(spec.clone()));
+        assert!(
+            why.ends_with(&format!("grant shop --share {share}")),
+            "{why}"
+        );
+        grant(&mut world, "shop", &[("share", share)]);
+        world.create(spec);
+    }
+}
+
+#[test]
+fn a_label_skips_the_name_that_another_stack_has_taken() {
+    let mut world = world();
+    let global = world.create_secret("keys", "1", &[]);
+    world.create_secret("pay_keys", "2", &[OF_SHOP]);
+    world.create_secret("wiki_keys", "3", &[]);
+    let [pay, wiki] = ["pay", "wiki"].map(|stack| service(stack, "db"));
+    assert_eq!(secret_name(&world.store, &pay, "keys"), "keys");
+    assert_eq!(secret_name(&world.store, &wiki, "keys"), "wiki_keys");
+    let found = (world.store).payload_of_label(&pay, PayloadKind::Secret, "keys");
+    assert_eq!(found.map(|it| it.id), Some(global.id));
+
+    world.create(service("shop_eu", "db"));
+    let finds = |stack, name| world.store.service_of_label(Some(stack), name).is_some();
+    assert!(finds("shop_eu", "db"));
+    assert!(!finds("shop", "eu_db"));
+}
+
+#[test]
+fn an_alias_does_not_answer_for_a_later_service() {
+    let mut world = world();
+    let networks = attachments(&[world.create_network("proxy", &[])]);
+    grant(&mut world, "shop", &[("share", "network:proxy")]);
+    let [mut first, mut later] = [service("shop", "web"), service("pay", "db")];
+    first.task.networks.clone_from(&networks);
+    first.task.networks[0].aliases.push("Pay_db".into());
+    later.task.networks = networks;
+    world.create(first);
+    let why = refusal(&mut world, create(later));
+    assert!(why.contains("has this DNS name"), "{why}");
+}

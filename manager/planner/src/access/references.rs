@@ -1,0 +1,115 @@
+//! Keeps a name that a user has taken first from catching what others mean by it.
+//!
+//! Invariant: **a reference and an object of another stack meet only if an administrator has said so.** Whichever of
+//! the two is written second is refused, so nodes can go by names. `needs` checks the references of stacks with
+//! grants, and `names::check_new` the objects of users. The other two orders are checked here. `owners` lists all
+//! references.
+
+use super::asks::Asks;
+use crate::Store;
+use std::collections::BTreeSet;
+use wsw_api::access::{Grant, Kind, Name, command, stack_of};
+use wsw_api::error::{Error, Result};
+use wsw_api::labels::Labels;
+use wsw_api::payload::PayloadKind;
+use wsw_api::spec::ServiceSpec;
+
+/// Refuses an administrator's reference to an object of a stack with grants, unless its name says whose it is.
+/// `stack` is that of the referring service.
+pub(crate) fn check_reference(view: &Store, stack: Option<&str>, name: &Name) -> Result<()> {
+    let Some(owner) = view.other_owner(stack, name) else {
+        return Ok(());
+    };
+    // Only an administrator gives a stack such names without its prefix.
+    let is_plain = name.has_prefix(owner) || name.needs_prefix();
+    let looks_own = stack.is_some_and(|stack| name.has_prefix(stack));
+    // A pattern would also confirm names that the administrator has never seen.
+    let share = Grant::Share(name.clone());
+    let is_confirmed = (view.grants().get(owner)).is_some_and(|it| it.contains(&share));
+    if is_confirmed || (is_plain && !looks_own) {
+        return Ok(());
+    }
+    Err(Error::conflict(format!(
+        "{} {} belongs to stack {owner}, whose users control it; choose another name. If you mean that one, first run: {}",
+        name.kind.as_str(),
+        name.name,
+        command(owner, [&share])
+    )))
+}
+
+/// Checks the references of a service that no grants bind. It keeps those that it has, unless they look like its
+/// stack's own.
+pub(super) fn check_references(
+    view: &Store,
+    old: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Result<()> {
+    let stack = stack_of(&spec.annotations.labels);
+    let had = old.map(|old| named_by(view, old)).unwrap_or_default();
+    let looks_own = |name: &Name| stack.is_some_and(|stack| name.has_prefix(stack));
+    (named_by(view, spec).iter())
+        .filter(|name| !had.contains(*name) || looks_own(name))
+        .try_for_each(|name| check_reference(view, stack, name))
+}
+
+fn named_by(view: &Store, spec: &ServiceSpec) -> BTreeSet<Name> {
+    let payloads = spec.task.container.payloads.iter();
+    let payloads = payloads.filter_map(|it| view.payload(&it.id));
+    let payloads = payloads.map(|it| Name::new(it.kind, it.name()));
+    Asks::of(view, spec).names().chain(payloads).collect()
+}
+
+/// Refuses a service whose name another stack has laid claim to without a share: to join its namespaces, or as a DNS
+/// name in one of its networks.
+pub(super) fn check_unclaimed(
+    view: &Store,
+    old: Option<&ServiceSpec>,
+    spec: &ServiceSpec,
+) -> Result<()> {
+    let (name, own) = (&spec.annotations.name, stack_of(&spec.annotations.labels));
+    let lacks = |stack: &str, share: &Grant| Some(stack) != own && !view.is_granted(stack, share);
+    let refusal = |claim: &str, share: &Grant| {
+        Err(Error::conflict(format!(
+            "service {name}: a service of another stack {claim}. Choose another name, or have an administrator remove that service or grant its stack {share}"
+        )))
+    };
+
+    let share = Grant::share(Kind::Service, name);
+    if old.is_none() && view.joining_stacks(name).any(|it| lacks(it, &share)) {
+        return refusal("waits to join the tasks with this name", &share);
+    }
+
+    let networks =
+        |spec: &ServiceSpec| BTreeSet::from_iter(spec.task.networks.iter().map(|it| it.network));
+    let entered = &networks(spec) - &old.map(networks).unwrap_or_default();
+    let answers = |other: &ServiceSpec| {
+        let shared = other.task.networks.iter();
+        let shared = shared.filter(|it| entered.contains(&it.network));
+        shared
+            .flat_map(|it| it.aliases.iter().chain([&other.task.container.hostname]))
+            .any(|alias| alias.eq_ignore_ascii_case(name))
+    };
+    let share = Grant::share(Kind::Alias, &name.to_ascii_lowercase());
+    let rivals = view.services().filter(|it| answers(&it.spec));
+    let mut stacks = rivals.filter_map(|it| view.guarded_stack(&it.id));
+    match !entered.is_empty() && stacks.any(|it| lacks(it, &share)) {
+        true => refusal("has this DNS name in one of its networks", &share),
+        false => Ok(()),
+    }
+}
+
+/// Refuses a secret or config that would join the versions of another owner, which began with its name.
+pub(crate) fn check_family(
+    view: &Store,
+    (kind, name): (PayloadKind, &str),
+    labels: &Labels,
+) -> Result<()> {
+    let mut versions = view.payload_versions(kind, name);
+    match versions.all(|it| view.has_same_owner(&it.spec.annotations.labels, labels)) {
+        true => Ok(()),
+        false => Err(Error::conflict(format!(
+            "{} {name}: later versions of one with this name belong to another stack; choose another name",
+            kind.as_str()
+        ))),
+    }
+}
