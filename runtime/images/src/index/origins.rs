@@ -4,6 +4,7 @@ use super::Index;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use wsw_api::ServiceId;
+use wsw_api::access::Provenance;
 use wsw_api::runtime::{Error, Result};
 
 /// Registry in the names of pins. No such host can exist.
@@ -39,6 +40,9 @@ pub(super) struct Origin {
     node: String,
     /// Full names that version 0.4.0 or earlier has taken from a worker. Empty once the index is open.
     worker_names: BTreeSet<String>,
+    /// What a backup or an administrator has said about the copy since. The node that sent it says nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub provenance: Option<Provenance>,
 }
 
 impl Index {
@@ -125,6 +129,7 @@ mod tests {
         index.record_mut(&digest).unwrap().origin = Some(Origin {
             node: "worker".into(),
             worker_names: [theirs.tagged()].into(),
+            provenance: None,
         });
         index.forget_names_of_workers();
         assert_eq!(

@@ -4,6 +4,7 @@
 
 use super::Index;
 use crate::source::{Proof, Source, proof};
+use std::collections::BTreeSet;
 use wsw_api::access::Provenance;
 use wsw_api::reference::Parts;
 
@@ -14,7 +15,9 @@ impl Index {
         };
         match record.provenance {
             Some(known @ (Provenance::Public | Provenance::Swarm)) => known,
-            _ if self.copied_from(digest).is_some() => Provenance::Swarm,
+            _ if let Some(origin) = &record.origin => {
+                origin.provenance.unwrap_or(Provenance::Swarm)
+            }
             _ if !record.image.repo_digests.is_empty() => Provenance::Private,
             // An earlier version has loaded or built it.
             known => known.unwrap_or(Provenance::Swarm),
@@ -83,6 +86,18 @@ impl Index {
         (self.images.get(digest)).is_some_and(|record| record.builders.contains(stack))
     }
 
+    pub(crate) fn builders(&self, digest: &str) -> BTreeSet<String> {
+        let record = self.images.get(digest);
+        record.map(|it| it.builders.clone()).unwrap_or_default()
+    }
+
+    /// Sets the provenance of an image that was copied. Other images have their own.
+    pub(crate) fn set_provenance_of_copy(&mut self, digest: &str, provenance: Provenance) {
+        if let Some(origin) = self.record_mut(digest).and_then(|it| it.origin.as_mut()) {
+            origin.provenance = Some(provenance);
+        }
+    }
+
     pub(crate) fn add_builder(&mut self, digest: &str, stack: String) {
         if let Some(record) = self.record_mut(digest) {
             record.builders.insert(stack);
@@ -99,7 +114,6 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
     use wsw_api::image::Image;
     use wsw_api::reference::Reference;
 

@@ -1,4 +1,5 @@
-//! Images in a backup of the swarm: a directory with their blobs, each named by its digest.
+//! Images in a backup of the swarm: a directory with their blobs, each named by its digest, and a
+//! `DIGEST.json` for each image with its [`Rights`].
 //!
 //! Invariant: an image comes back with the digest that services name, also one for several platforms. It is
 //! verified like one from another node.
@@ -13,11 +14,13 @@ use crate::layout::parse;
 use crate::staging::MAX_JSON;
 use async_trait::async_trait;
 use oci_spec::image::{ImageIndex, ImageManifest};
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io::{self, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::AsyncSeekExt;
+use wsw_api::access::Provenance;
 use wsw_api::code::CodeRequest;
 use wsw_api::reference::{self, Reference};
 use wsw_api::registry::RegistryAuth;
@@ -28,12 +31,24 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Name of the directory among the peers.
 const SOURCE: &str = "a backup";
 
+/// What decides who may use an image. Only managers contribute to it.
+#[derive(Serialize, Deserialize)]
+struct Rights {
+    provenance: Provenance,
+    builders: BTreeSet<String>,
+}
+
 struct Directory<'a>(&'a Path);
 
 impl Directory<'_> {
     /// None for a text that is no digest, which could lead out of the directory.
     fn path(&self, digest: &str) -> Option<PathBuf> {
         reference::is_digest(digest).then(|| self.0.join(digest.replace(':', "-")))
+    }
+
+    /// No blob can have this name.
+    fn rights(&self, digest: &str) -> PathBuf {
+        self.path(digest).unwrap_or_default().with_extension("json")
     }
 
     async fn read(&self, digest: &str) -> Result<Vec<u8>> {
@@ -91,7 +106,28 @@ impl Images {
             }
             has_any |= is_saved;
         }
+        if has_any {
+            self.put_rights(&reference, &top, &to).await?;
+        }
         Ok(has_any.then_some(top))
+    }
+
+    async fn put_rights(&self, reference: &Reference, top: &str, to: &Directory<'_>) -> Result<()> {
+        let (index, here) = (self.snapshot(), self.of_task(top).ok());
+        let provenance = match here.as_ref().map(|it| index.provenance(&it.digest)) {
+            // Another manager may have the original.
+            None | Some(Provenance::Swarm) => self.provenance_at_peers(reference).await,
+            known => known,
+        };
+        let rights = Rights {
+            provenance: provenance.unwrap_or(Provenance::Swarm),
+            builders: (here.map(|it| index.builders(&it.digest))).unwrap_or_default(),
+        };
+        let written = match serde_json::to_vec(&rights) {
+            Ok(bytes) => tokio::fs::write(to.rights(top), bytes).await,
+            Err(error) => Err(error.into()),
+        };
+        written.map_err(|error| Error::io("save who may use an image", &error))
     }
 
     /// Returns false if a part is missing. The directory then lacks its manifest.
@@ -128,6 +164,25 @@ impl Images {
 
     /// Takes an image from such a directory, for all platforms that it has there.
     pub async fn import(&self, image: &str, top: &str, from: &Path) -> Result<()> {
+        Box::pin(self.take_blobs(image, top, from)).await?;
+        let rights: Rights = match tokio::fs::read(Directory(from).rights(top)).await {
+            Ok(bytes) => parse(&bytes, "rights of the image")?,
+            // Version 0.4.0 saved none.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            Err(error) => return Err(Error::io("read who may use an image", &error)),
+        };
+        let digest = self.of_task(top)?.digest;
+        let restored = self.change(move |index| {
+            index.set_provenance_of_copy(&digest, rights.provenance);
+            for stack in rights.builders {
+                index.add_builder(&digest, stack);
+            }
+            Ok(())
+        });
+        restored.await
+    }
+
+    async fn take_blobs(&self, image: &str, top: &str, from: &Path) -> Result<()> {
         let (source, reference) = (Source(from.to_owned()), Reference::parse(image)?);
         let (from, request) = (Directory(from), PullRequest::default());
         let named = reference.digest.is_none().then(|| PeerName {

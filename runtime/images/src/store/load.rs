@@ -44,6 +44,8 @@ impl Images {
             Ok::<_, Error>((area, found))
         })
         .await??;
-        self.publish(area, found).await
+        let names = self.publish(area, found).await?;
+        self.mark_loaded(&names).await?;
+        Ok(names)
     }
 }

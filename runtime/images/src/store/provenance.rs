@@ -56,6 +56,23 @@ impl Images {
         Ok(())
     }
 
+    /// Records that an administrator has loaded images that this node had as copies.
+    pub(super) async fn mark_loaded(&self, names: &[String]) -> wsw_api::runtime::Result<()> {
+        let index = self.snapshot();
+        let digests = names.iter().filter_map(|name| index.content(name).ok());
+        let copies = Vec::from_iter(digests.filter(|it| index.copied_from(it).is_some()));
+        if copies.is_empty() {
+            return Ok(());
+        }
+        let marked = self.keep(move |index| {
+            for digest in &copies {
+                index.set_provenance_of_copy(digest, Provenance::Loaded);
+            }
+            Ok(())
+        });
+        marked.await
+    }
+
     async fn mark(&self, digest: &str, provenance: Provenance) -> wsw_api::runtime::Result<()> {
         let digest = digest.to_owned();
         let marked = self.keep(move |index| {
@@ -127,7 +144,7 @@ impl Images {
         }
     }
 
-    async fn provenance_at_peers(&self, reference: &Reference) -> Option<Provenance> {
+    pub(super) async fn provenance_at_peers(&self, reference: &Reference) -> Option<Provenance> {
         let (peers, name) = (self.peers()?, Reference::parse(&reference.tagged()).ok()?);
         let named = super::origins::resolve(&*peers, &name).await.ok()?;
         let is_meant = (reference.digest.as_ref()).is_none_or(|it| *it == named.digest);

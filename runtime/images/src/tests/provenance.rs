@@ -52,3 +52,43 @@ async fn a_public_image_needs_no_registry() {
     let name = format!("127.0.0.1:{}/app:1", registry.port);
     assert!(is_usable(&store, &name, "shop-web").await);
 }
+
+/// Returns a new node with an image from the backup of another. `is_old` leaves out what version 0.4.0 did not save.
+async fn restored(from: &Store, image: &str, is_old: bool) -> Store {
+    let (store, backup) = (Store::new(), tempfile::tempdir().unwrap());
+    let saved = Box::pin(from.images.export(image, backup.path())).await;
+    let top = saved.unwrap().unwrap();
+    if is_old {
+        std::fs::remove_file(backup.path().join(top.replace(':', "-") + ".json")).unwrap();
+    }
+    let imported = Box::pin(store.images.import(image, &top, backup.path()));
+    imported.await.unwrap();
+    store.reopen()
+}
+
+#[tokio::test]
+async fn a_restored_image_has_the_users_that_it_had() {
+    // No registry listens there.
+    let (store, [base, built]) = (Store::new(), ["127.0.0.1:1/base:1", "127.0.0.1:1/built:1"]);
+    let archive = artifact(base, &module("base"));
+    store.load(archive.clone()).await.unwrap();
+    let by_digest = format!("{base}@{}", store.images.find(base).unwrap().digest);
+    for image in [base, by_digest.as_str()] {
+        let first = restored(&store, image, false).await;
+        let second = restored(&first, image, false).await;
+        assert!(is_usable(&second, image, "none").await, "{image}");
+    }
+
+    let old = restored(&store, base, true).await;
+    assert!(!is_usable(&old, base, "none").await);
+    old.load(archive).await.unwrap();
+    assert!(is_usable(&old, base, "none").await);
+
+    store.load(artifact(built, &module("built"))).await.unwrap();
+    let (id, names) = (store.images.find(built).unwrap().digest, [built.to_owned()]);
+    let marked = (store.images).mark_built(&id, &names, Some("stack shop".into()));
+    marked.await.unwrap();
+    let new = restored(&store, built, false).await;
+    assert!(!is_usable(&new, built, "none").await);
+    assert!(is_usable(&new, &id, "none").await);
+}
