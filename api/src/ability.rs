@@ -39,6 +39,8 @@ macro_rules! abilities {
 abilities! {
     /// A node that has no containers at all offers no platform for them instead.
     Shim "shim" "a working shim for containers",
+    /// crun or runc, which has worked when the daemon started and fails now.
+    Runtime "runtime" "a working container runtime",
     /// The default bridge, with its isolation and its NAT.
     Firewall "firewall" "a firewall for containers",
     MetadataBlock "metadata-block" "a block of the cloud's metadata service",
