@@ -136,9 +136,8 @@ impl Grant {
                 },
                 Self::Host { host, path },
             ) => {
-                let rest = path.strip_prefix(above.as_str());
                 (own == host::ANY || host::covers(own, host))
-                    && rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+                    && crate::gateway::path::is_within(path, above)
             }
             (
                 Self::Port {

@@ -227,6 +227,7 @@ impl Group<'_> {
             middlewares: self.middlewares(&path, login)?,
             error_page: self.get("error-page").and_then(page).map(|it| it.id),
             stack: None,
+            except: Default::default(),
             target: Ok(self.target(&name, tls.is_some())),
             weight: weight.unwrap_or(DEFAULT_WEIGHT),
             rule: Rule::Prefix { host, path },

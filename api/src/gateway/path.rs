@@ -94,6 +94,12 @@ fn resolve(path: &str) -> String {
     kept.join("/")
 }
 
+/// True if a path begins with the whole segments of a prefix, which has no final slash.
+pub fn is_within(path: &str, prefix: &str) -> bool {
+    let rest = path.strip_prefix(prefix);
+    prefix.is_empty() || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

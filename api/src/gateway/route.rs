@@ -1,11 +1,12 @@
 //! Routes: which requests a service gets, and what happens to them on their way.
 
-use super::{Pattern, host, log_id, stack_log_id};
+use super::{Pattern, host, log_id, path, stack_log_id};
 use crate::id::{PayloadId, ServiceId, TaskId};
 use crate::payload::PayloadData;
 use crate::subnet::Subnet;
 use crate::time::Nanos;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -37,15 +38,39 @@ pub struct Route {
     /// log with only its requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stack: Option<String>,
+    /// Paths that belong to others than its stack, by host or wildcard. The route does not get their requests,
+    /// although its rule matches them. An empty path stands for all.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub except: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl Route {
-    /// Hosts that the route names.
+    /// Hosts that the route names, without those that it leaves to others.
     pub fn hosts(&self) -> Vec<&str> {
         match &self.rule {
             Rule::Prefix { host, .. } => vec![host],
-            Rule::Traefik { matcher, .. } => matcher.named_hosts(),
+            Rule::Traefik { matcher, .. } => {
+                let mut hosts = matcher.named_hosts();
+                hosts.retain(|host| !self.leaves(host, ""));
+                hosts
+            }
         }
+    }
+
+    /// True if the requests for a host and path belong to others.
+    pub fn leaves(&self, host: &str, path: &str) -> bool {
+        if self.except.is_empty() {
+            return false;
+        }
+        let wildcard = host::wildcard(host).unwrap_or_default();
+        let names = [host, wildcard.as_str(), host::ANY].into_iter();
+        let mut paths = names.filter_map(|name| self.except.get(name)).flatten();
+        paths.any(|above| path::is_within(path, above))
+    }
+
+    /// True if it may get requests for hosts that it does not name.
+    pub fn is_unbound(&self) -> bool {
+        matches!(&self.rule, Rule::Traefik { matcher, .. } if !matcher.is_bound_to_hosts())
     }
 
     /// Returns the access logs that get its requests for a host.
@@ -68,11 +93,10 @@ impl Route {
 
     /// True if a request may match both routes.
     pub fn may_overlap(&self, other: &Self) -> bool {
-        let is_unbound = |route: &Self| matches!(&route.rule, Rule::Traefik { matcher, .. } if !matcher.is_bound_to_hosts());
         let meets = |own: &str| {
             (other.hosts().into_iter()).any(|it| host::covers(own, it) || host::covers(it, own))
         };
-        is_unbound(self) || is_unbound(other) || self.hosts().into_iter().any(meets)
+        self.is_unbound() || other.is_unbound() || self.hosts().into_iter().any(meets)
     }
 
     /// True if a gateway of version 0.3.0 could not serve it.

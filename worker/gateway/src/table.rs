@@ -204,23 +204,27 @@ impl Table {
         }
     }
 
-    /// Finds the routes of a request: by its exact host, then by a wildcard, then by Traefik's rules.
+    /// Finds the routes of a request: by its exact host, then by a wildcard, then by Traefik's rules. A route
+    /// that leaves the request to others does not count.
     pub fn find(&self, request: &Facts<'_>, is_secure: bool) -> Option<Found<'_>> {
-        if let Some(found) = self.by_prefix(request.host, request.path) {
+        if let Some(found) = self.by_prefix(request.host, request) {
             return Some(found);
         }
         let wildcard = host::wildcard(request.host).unwrap_or_default();
-        (self.by_prefix(&wildcard, request.path))
+        (self.by_prefix(&wildcard, request))
             .or_else(|| self.by_rule([request.host, &wildcard, host::ANY], request, is_secure))
     }
 
-    fn by_prefix(&self, host: &str, path: &str) -> Option<Found<'_>> {
+    fn by_prefix(&self, host: &str, request: &Facts<'_>) -> Option<Found<'_>> {
+        let path = request.path;
         // One byte more shows whether a segment ends there.
         let room = self.longest.checked_sub(host.len())? + 1;
         let whole = [host, path.get(..room).unwrap_or(path)].concat();
         let mut name = whole.as_str();
         loop {
-            if let Some((key, entries)) = self.prefixes.get_key_value(name) {
+            if let Some((key, entries)) = self.prefixes.get_key_value(name)
+                && !entries.iter().any(|it| it.route.leaves(request.host, path))
+            {
                 let host = key.get(..host.len())?;
                 return Some(Found { host, entries });
             }
@@ -240,7 +244,9 @@ impl Table {
             };
             // Among equals, one that serves the request wins over one that redirects it.
             let serves = is_secure || route.schemes != Schemes::Https;
-            let fits = !(is_secure && route.schemes == Schemes::Http) && matcher.matches(request);
+            let fits = !(is_secure && route.schemes == Schemes::Http)
+                && matcher.matches(request)
+                && !route.leaves(request.host, request.path);
             fits.then_some(((priority, serves, Reverse(&route.name)), host, entry))
         });
         let (_, host, entry) = matching.max_by_key(|(rank, ..)| *rank)?;
@@ -364,6 +370,42 @@ mod tests {
             assert_eq!(find(&table, host, path), [wanted], "{host}{path}");
         }
         assert!(find(&table, "a.b.org", "/").is_empty());
+    }
+
+    #[test]
+    fn a_route_does_not_get_what_it_leaves_to_others() {
+        let router = |name: &str, host: &str, priority| {
+            let (_, Some(Row::Routes(mut all))) = routes(1, host) else {
+                panic!("no routes");
+            };
+            let mut route = Arc::unwrap_or_clone(all.remove(0));
+            let matcher = wsw_api::gateway::route::Matcher::Host(host.into());
+            (route.name, route.rule) = (name.into(), Rule::Traefik { matcher, priority });
+            route
+        };
+        let row = |service, route| {
+            let key = Key::Routes(ServiceId::from_bytes([service; 16]));
+            (key, Some(Row::Routes(vec![Arc::new(route)])))
+        };
+        let wide = router("*.org", "*.org", 9999);
+        let prefix = Rule::Prefix {
+            host: "*.org".into(),
+            path: String::new(),
+        };
+        for rule in [wide.rule.clone(), prefix] {
+            let except = [("a.org", ""), ("b.org", "/x")]
+                .map(|(host, path)| (host.to_owned(), BTreeSet::from([path.to_owned()])));
+            let wide = Route {
+                rule,
+                except: except.into(),
+                ..wide.clone()
+            };
+            let mut table = Table::default();
+            table.apply(true, vec![row(1, wide), row(2, router("a", "a.org", 1))]);
+            assert_eq!(find(&table, "a.org", "/"), ["a"]);
+            assert_eq!(find(&table, "b.org", "/xy"), ["*.org"]);
+            assert!(find(&table, "b.org", "/x/y").is_empty());
+        }
     }
 
     #[test]

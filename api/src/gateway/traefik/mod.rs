@@ -219,6 +219,7 @@ impl<'a> Translator<'a> {
             weight: DEFAULT_WEIGHT,
             error_page: None,
             stack: None,
+            except: Default::default(),
         };
         options.take("rulesyntax");
         options.below("observability");

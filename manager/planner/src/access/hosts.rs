@@ -1,11 +1,12 @@
 //! The names under which a service is reached: the hosts of its routes, and its DNS names in networks.
 //!
-//! Invariant: the longer path wins at the gateway, so the more specific grant or route of another stack keeps
-//! everything below it.
+//! Never: decides who gets a request (`store/routes/precedence.rs`). A write is only refused early here, with the
+//! grant that it lacks.
 
 use super::asks::{Ask, Asks};
 use crate::Store;
 use crate::gateway::{Routing, has_labels};
+use crate::store::Place;
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use wsw_api::access::{Grant, Kind, Name, identity, nearest_stack, stack_of};
@@ -45,33 +46,11 @@ fn has_part(claims: &BTreeSet<Grant>, host: &str) -> bool {
     (claims.iter()).any(|it| matches!(it, Grant::Host { host: other, .. } if other == host))
 }
 
-/// True if a wildcard has a host of another stack's router of Traefik, which is tried after all prefixes.
-fn hides_router(view: &Store, stack: &str, wildcard: &str) -> bool {
-    let specs = view.services().map(|it| &it.spec.annotations.labels);
-    let mut rules = specs
-        .filter(|it| stack_of(it) != Some(stack))
-        .flat_map(traefik::rules);
-    wildcard.starts_with('*')
-        && rules.any(|(_, it)| {
-            it.named_hosts()
-                .iter()
-                .any(|host| host::covers(wildcard, host))
-        })
-}
-
-/// Orders grants as the gateway orders routes: a name comes before a wildcard, and then the longer path.
-fn specificity(grant: &Grant) -> Option<(bool, bool, usize)> {
-    let Grant::Host { host, path } = grant else {
-        return None;
-    };
-    Some((host != host::ANY, !host.starts_with('*'), path.len()))
-}
-
 /// The hosts and paths that other stacks have, by their grants or their routes.
 pub(super) fn foreign_hosts(view: &Store, stack: &str) -> BTreeSet<Grant> {
     let others = view.grants().iter().filter(|(name, _)| *name != stack);
     let granted = others.flat_map(|(_, grants)| grants.iter().cloned());
-    let mut all: BTreeSet<Grant> = granted.filter(|it| specificity(it).is_some()).collect();
+    let mut all: BTreeSet<Grant> = granted.filter(|it| Place::of(it).is_some()).collect();
     let routing = Routing::of(view);
     for (id, route) in routing.routes() {
         let owner = view.service(&id).map(|it| &it.spec.annotations.labels);
@@ -91,7 +70,7 @@ pub(super) fn is_granted(
 ) -> bool {
     let best = |all: &BTreeSet<Grant>| {
         let covering = all.iter().filter(|it| it.covers(route));
-        covering.filter_map(specificity).max()
+        covering.filter_map(Place::of).map(Place::specificity).max()
     };
     let own = view.grants().get(stack).and_then(|grants| best(grants));
     own.is_some() && own >= best(foreign)
@@ -131,8 +110,6 @@ impl Asks<'_> {
             for host in route.hosts() {
                 let is_shared = has_certificate(route) && has_part(&foreign, host);
                 self.privileged_if("certificate of a host that others use, too", is_shared);
-                let hides = hides_router(view, stack, host);
-                self.privileged_if("wildcard above a router of others", hides);
             }
         }
         for (label, matcher) in traefik::rules(own) {

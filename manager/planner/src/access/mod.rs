@@ -14,6 +14,8 @@
 
 mod asks;
 mod conceal;
+#[cfg(test)]
+mod host_tests;
 mod hosts;
 mod labels;
 mod memory;

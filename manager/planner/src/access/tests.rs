@@ -140,10 +140,6 @@ fn certificates_and_routers_need_a_host_of_their_own() {
         ("wsw.http.tls", "secret:shop_tls"),
         ("traefik.enable", "true"),
     );
-    world.create(labelled(
-        "old",
-        &[enable, (rule, "Host(`old.example.com`)")],
-    ));
     for (labels, grant) in [
         (
             &[(route, "www.example.com/blog/a"), tls][..],
@@ -151,7 +147,6 @@ fn certificates_and_routers_need_a_host_of_their_own() {
         ),
         (&[(route, "www.example.com"), tls], "--privileged"),
         (&[enable, (rule, "Host(`www.example.com`)")], "--privileged"),
-        (&[(route, "*.example.com"), (tls.0, "off")], "--privileged"),
     ] {
         let refusal = check_services(&world.store, "shop", &[&labelled("shop", labels)]);
         let refusal = refusal.unwrap_err().message;

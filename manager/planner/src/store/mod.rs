@@ -57,7 +57,7 @@ pub use keyvalue::{StoreSize, Values};
 pub use network::network_row;
 pub(crate) use network::{mtu, subnets_of};
 pub use releases::StoredRelease;
-pub(crate) use routes::{Routes, has_labels};
+pub(crate) use routes::{Place, Routes, has_labels};
 pub use routes::{ServiceRoutes, wildcard_on_disk};
 pub(crate) use scale::{NOT_READY, clamp};
 pub use snapshot::{SNAPSHOT_VERSION, Snapshot};

@@ -5,14 +5,17 @@
 //! index equals one that is built from nothing.
 
 mod own;
+mod precedence;
 
 pub(crate) use own::has_labels;
 pub use own::{ServiceRoutes, wildcard_on_disk};
+pub(crate) use precedence::Place;
 
 use super::Store;
 use super::pairs::Pairs;
 use imbl::{OrdMap, OrdSet};
 use own::{Asked, Lookup};
+use precedence::Claim;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
@@ -42,6 +45,10 @@ pub(crate) struct Routes {
     asked: OrdMap<ServiceId, Arc<Asked>>,
     readers: Pairs<Input>,
     claimants: Pairs<String>,
+    /// Services by the hosts of their routes, and by the patterns that cover those.
+    within: Pairs<String>,
+    /// Services of stacks with grants, by the hosts of their routes.
+    yielding: Pairs<String>,
     pub(crate) services: OrdMap<ServiceId, Arc<ServiceRoutes>>,
     /// These three name the services whose routes have each key.
     pub(crate) targets: Pairs<ServiceId>,
@@ -114,14 +121,14 @@ impl Routes {
         if self.stale.is_empty() {
             return;
         }
-        let stale = BTreeSet::from_iter(std::mem::take(&mut self.stale));
+        let mut stale = BTreeSet::from_iter(std::mem::take(&mut self.stale));
         let mut read = match view.gateway_settings() {
             Ok(settings) if view.knows(Feature::Gateway) => {
                 Lookup::read((view, &*self), &settings, stale.iter().copied())
             }
             _ => BTreeMap::new(),
         };
-        let mut contested = Vec::new();
+        let (mut contested, mut changed) = (Vec::new(), BTreeSet::new());
         for id in &stale {
             let new = read.remove(id).map(Arc::new);
             let old = put(&mut self.asked, *id, new.clone());
@@ -129,18 +136,51 @@ impl Routes {
             (self.readers).replace(*id, old.inputs.clone(), new.inputs.clone());
             self.claimants.replace(*id, old.claims(), new.claims());
             contested.extend(old.claims().chain(new.claims()));
+            self.within.replace(*id, old.patterns(), new.patterns());
+            self.yielding.replace(*id, old.yielding(), new.yielding());
+            if old.routes.routes != new.routes.routes || old.hosts != new.hosts {
+                for own in [&old, &new] {
+                    changed.extend(own.patterns().map(|it| (it, own.guarded.clone())));
+                }
+            }
         }
+
+        // The routes of other stacks above a changed one get other exceptions.
+        for (pattern, stack) in changed {
+            for id in self.yielding.get(pattern) {
+                let asked = self.asked.get(&id).filter(|it| it.guarded != stack);
+                if let Some(asked) = asked.filter(|_| stale.insert(id)) {
+                    contested.extend(asked.claims());
+                }
+            }
+        }
+
         let mut by_age = Vec::from_iter(self.rivals(stale, contested));
         let (specs, mut claims) = (self.specs.clone(), BTreeMap::new());
         by_age.sort_by_key(|id| specs.get(id).map(|(created, _)| *created));
         for id in by_age {
             let granted = (self.asked.get(&id).zip(specs.get(&id))).map(|(asked, (_, spec))| {
-                let mut own = asked.routes.clone();
+                let mut own = self.yielded(view, asked);
                 own.claim(spec, &mut claims);
                 Arc::new(own)
             });
             self.publish(id, granted);
         }
+    }
+
+    /// Returns what the routes of others leave of those that a service asks for.
+    fn yielded(&self, view: &Store, asked: &Asked) -> ServiceRoutes {
+        let mut own = asked.routes.clone();
+        if let Some(grants) = asked.guarded.as_ref().and_then(|it| view.grants().get(it)) {
+            let near = asked.yielding().flat_map(|host| self.within.get(host));
+            let others = BTreeSet::from_iter(near).into_iter();
+            let others = others.filter_map(|id| self.asked.get(&id));
+            let others = others.filter(|it| it.guarded != asked.guarded);
+            let routes = others.flat_map(|it| &it.routes.routes);
+            own.yield_to(&Vec::from_iter(routes.flat_map(Claim::of_route)), grants);
+            own.limit_exceptions();
+        }
+        own
     }
 
     /// Adds the services that ask for one of these routes, and those that compete with them in turn.
@@ -182,6 +222,8 @@ impl Routes {
         assert_eq!(self.definers, rebuilt.definers);
         assert_eq!(self.readers, rebuilt.readers);
         assert_eq!(self.claimants, rebuilt.claimants);
+        assert_eq!(self.within, rebuilt.within);
+        assert_eq!(self.yielding, rebuilt.yielding);
         assert_eq!(self.targets, rebuilt.targets);
         assert_eq!(self.hosts, rebuilt.hosts);
         assert_eq!(self.pages, rebuilt.pages);

@@ -3,8 +3,9 @@
 //! Invariant: every name that is looked up is recorded as an [`Input`], whether or not it is found.
 
 use super::super::Store;
+use super::precedence::{Claim, reach};
 use super::{Input, Routes};
-use std::cell::RefCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::access::{Grant, Kind, identity};
 use wsw_api::automation::STACK;
@@ -38,11 +39,29 @@ pub struct ServiceRoutes {
 pub(super) struct Asked {
     pub(super) routes: ServiceRoutes,
     pub(super) inputs: BTreeSet<Input>,
+    /// Its stack, if that has grants.
+    pub(super) guarded: Option<String>,
+    /// Hosts whose requests its routes may get. It is empty while no stack has grants, as nobody yields then.
+    pub(super) hosts: BTreeSet<String>,
 }
 
 impl Asked {
     pub(super) fn claims(&self) -> impl Iterator<Item = String> {
         self.routes.routes.iter().flat_map(claimed)
+    }
+
+    /// Hosts on which its routes yield to those of others.
+    pub(super) fn yielding(&self) -> impl Iterator<Item = String> {
+        let hosts = self.hosts.iter().filter(|_| self.guarded.is_some());
+        hosts.cloned()
+    }
+
+    /// Its hosts, and the patterns that cover them.
+    pub(super) fn patterns(&self) -> impl Iterator<Item = String> {
+        self.hosts.iter().flat_map(|name| {
+            let fixed = [name.clone(), host::ANY.to_owned()];
+            fixed.into_iter().chain(host::wildcard(name))
+        })
     }
 }
 
@@ -63,6 +82,7 @@ impl<'a> Lookup<'a> {
         let inputs = RefCell::default();
         let lookup = Self { view, all, inputs };
         let translator = Translator::new(&settings.traefik, &lookup);
+        let granted = LazyCell::new(|| Claim::of_grants(view));
         let read = |id| {
             let spec = all.spec(id)?;
             let mut routes = ServiceRoutes::read(&lookup, id, spec, &translator);
@@ -71,9 +91,20 @@ impl<'a> Lookup<'a> {
                 let own = Some(spec).filter(|_| target == id).or_else(stored);
                 own.is_some_and(|it| it.task.host_network)
             });
+            let guarded = view.guarded(stack(spec));
+            if let Some(grants) = guarded.and_then(|stack| view.grants().get(stack)) {
+                routes.yield_to(&granted, grants);
+            }
             routes.warn_of_wildcards(view, spec, &settings.acme);
-            let inputs = lookup.inputs.take();
-            Some((id, Asked { routes, inputs }))
+            let contested = routes.routes.iter().filter(|_| !view.grants().is_empty());
+            let hosts = contested.flat_map(reach).map(str::to_owned).collect();
+            let asked = Asked {
+                routes,
+                inputs: lookup.inputs.take(),
+                guarded: guarded.map(str::to_owned),
+                hosts,
+            };
+            Some((id, asked))
         };
         services.filter_map(read).collect()
     }
@@ -222,6 +253,20 @@ impl ServiceRoutes {
         own
     }
 
+    /// Drops the routes with exceptions if the row has become too large. A disabled route without its exceptions
+    /// would refuse the requests of others.
+    pub(super) fn limit_exceptions(&mut self) {
+        let has_exceptions = |route: &Route| !route.except.is_empty();
+        if self.routes.iter().any(has_exceptions)
+            && crate::encoding::size(&self.routes) > MAX_ROUTES_BYTES
+        {
+            self.routes.retain(|route| !has_exceptions(route));
+            self.errors.push(format!(
+                "routes above those of others are not served: with the list of those they take more than {MAX_ROUTES_BYTES} bytes"
+            ));
+        }
+    }
+
     /// Disables routes that lead back to the gateway: a task on the network of its node shares its ports.
     fn refuse_loops(&mut self, serving: &Serving, is_on_host: impl Fn(ServiceId) -> bool) {
         let ports = [serving.http_port, serving.https_port];
@@ -282,20 +327,24 @@ impl ServiceRoutes {
 }
 
 /// Names that are equal for routes with the same requests, however their labels spell them.
-fn claimed(route: &Route) -> Vec<String> {
+pub(super) fn claimed(route: &Route) -> Vec<String> {
     let Rule::Traefik { matcher, .. } = &route.rule else {
         return vec![route.name.clone()];
     };
-    fn names(matcher: &Matcher) -> Vec<String> {
+    fn names(matcher: &Matcher, route: &Route) -> Vec<String> {
         match matcher {
+            Matcher::Host(host) if route.leaves(host, "") => Vec::new(),
             Matcher::Host(host) => vec![host.clone()],
-            Matcher::Any(parts) => parts.iter().flat_map(names).collect(),
+            Matcher::Any(parts) => parts.iter().flat_map(|it| names(it, route)).collect(),
             Matcher::All(parts) if let [hosts, Matcher::PathPrefix(path)] = &parts[..] => {
                 let path = path.trim_end_matches('/');
-                names(hosts).into_iter().map(|host| host + path).collect()
+                names(hosts, route)
+                    .into_iter()
+                    .map(|host| host + path)
+                    .collect()
             }
             other => vec![format!("{other:?}")],
         }
     }
-    names(matcher)
+    names(matcher, route)
 }
