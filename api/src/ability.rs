@@ -43,6 +43,8 @@ abilities! {
     Runtime "runtime" "a working container runtime",
     /// The default bridge, with its isolation and its NAT.
     Firewall "firewall" "a firewall for containers",
+    /// Tasks on the default bridge reach only the node, and only under their own addresses.
+    TaskIsolation "task-isolation" "isolation of tasks on its bridge",
     MetadataBlock "metadata-block" "a block of the cloud's metadata service",
     Overlay "overlay" "overlay networks",
     PlainOverlay "plain-overlay" "unencrypted overlay networks",

@@ -66,6 +66,8 @@ pub struct TaskRequest {
     pub blocks_metadata: bool,
     /// Its stack has grants, so no link of a task may lead its bind mounts to other paths.
     pub has_grants: bool,
+    /// It is a step of a build for a stack with grants, and so is isolated like the stack's tasks.
+    pub builds_for_stack: bool,
     /// Set for a standalone container.
     pub standalone: Option<Arc<Standalone>>,
 }

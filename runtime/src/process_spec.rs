@@ -161,6 +161,7 @@ pub(crate) mod tests {
             joined: Default::default(),
             blocks_metadata: false,
             has_grants: false,
+            builds_for_stack: false,
             networks: Vec::new(),
             standalone: None,
         }

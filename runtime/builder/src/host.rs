@@ -72,6 +72,8 @@ pub struct Process {
     pub has_low_priority: bool,
     /// It is kept from the metadata service of a cloud.
     pub blocks_metadata: bool,
+    /// The grants of a stack limit its build, so it reaches no other container.
+    pub is_of_stack: bool,
 }
 
 /// Mount of a process, with its absolute target.

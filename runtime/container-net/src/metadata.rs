@@ -3,6 +3,7 @@
 //! One rule stands in two places. In the container's own namespace it refuses a connection at once, and no reload
 //! of the node's firewall removes it. But a packet socket sends past it, so the node also drops such packets
 //! where they enter the bridge. It knows the container by the group of its veth, which the container cannot change.
+//! No other container can forward for it, because a blocked container is [isolated](crate::DefaultBridge::isolate), too.
 //! Invariant: name servers stay open, since several clouds have theirs at the same addresses.
 
 use crate::Network;

@@ -63,6 +63,21 @@ impl Containers {
         }
     }
 
+    /// Isolates a task, or a step of a stack's build, on the default bridge. Only a stack with grants does not run
+    /// without that. Blocking.
+    pub(super) fn isolate(&self, request: &TaskRequest) -> Result<()> {
+        let task = request.task;
+        if request.has_grants || request.builds_for_stack {
+            return self.network.bridge.isolate(task);
+        }
+        if Owner::of(task, request.service) != Owner::Standalone
+            && let Err(error) = self.network.bridge.isolate(task)
+        {
+            tracing::warn!(%task, %error, "the task starts without isolation");
+        }
+        Ok(())
+    }
+
     pub(crate) fn lacks(&self) -> Vec<Lack> {
         let lacks_init = confine::init(&self.tools.path).is_err();
         let known = [

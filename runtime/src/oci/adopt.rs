@@ -51,6 +51,10 @@ pub(super) async fn adopt(oci: &Arc<Containers>, exited: &BTreeSet<TaskId>) -> V
         .iter()
         .map(|(record, _)| record.task)
         .collect::<BTreeSet<_>>();
+    let of_services = records.iter().filter(|(record, end)| {
+        !record.is_standalone() && record.boot == oci.boot && end.is_none()
+    });
+    let of_services = of_services.map(|(record, _)| record.task).collect();
     let found = futures_util::stream::iter(records)
         .map(|(record, end)| one(oci, record, end))
         .buffer_unordered(CONCURRENT_CHECKS);
@@ -70,13 +74,19 @@ pub(super) async fn adopt(oci: &Arc<Containers>, exited: &BTreeSet<TaskId>) -> V
     let own = BTreeSet::from_iter(adopted.iter().map(|task| task.task));
     oci.groups.sweep().await;
     forgotten(oci, &own).await;
-    sweep(oci, &kept, exited | &own).await;
+    sweep(oci, &kept, exited | &own, of_services).await;
     adopted
 }
 
 /// Removes everything that belongs to no known task. `with_files` are the tasks that keep the files
-/// that they wrote: not those of a build whose command had not started.
-async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTreeSet<TaskId>) {
+/// that they wrote: not those of a build whose command had not started. `of_services` are isolated
+/// on the bridge, which earlier versions did not do.
+async fn sweep(
+    oci: &Arc<Containers>,
+    kept: &BTreeSet<TaskId>,
+    with_files: BTreeSet<TaskId>,
+    of_services: Vec<TaskId>,
+) {
     let own = oci.clone();
     let kept = kept.clone();
     let done = wsw_archive::files::blocking(move || {
@@ -86,6 +96,11 @@ async fn sweep(oci: &Arc<Containers>, kept: &BTreeSet<TaskId>, with_files: BTree
             .flat_map(cgroup_names)
             .collect::<BTreeSet<_>>();
         own.network.sweep(&kept);
+        for task in of_services {
+            if let Err(error) = own.network.bridge.isolate(task) {
+                tracing::warn!(%task, %error, "the task keeps running without isolation");
+            }
+        }
         own.router.sweep(&kept);
         cgroup::sweep(
             &own.tools,

@@ -208,6 +208,7 @@ fn make(
     } else {
         let (address, path) = standalone::attach(oci, request, &overlay, reaches_outside)?;
         oci.check_way_out(request)?;
+        oci.isolate(request)?;
         if request.blocks_metadata && oci.network.bridge.address_of(request.task).is_some() {
             oci.network.block_metadata(request.task)?;
         }

@@ -110,6 +110,7 @@ mod tests {
             joined: Default::default(),
             blocks_metadata: false,
             has_grants: false,
+            builds_for_stack: false,
             networks: Vec::new(),
             standalone: None,
         }

@@ -115,6 +115,7 @@ fn request(task: TaskId, container: ContainerSpec) -> TaskRequest {
         joined: Default::default(),
         blocks_metadata: false,
         has_grants: false,
+        builds_for_stack: false,
         networks: Vec::new(),
         standalone: None,
     }

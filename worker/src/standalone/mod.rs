@@ -245,6 +245,7 @@ impl Shared {
             joined: Default::default(),
             blocks_metadata: false,
             has_grants: false,
+            builds_for_stack: false,
             networks: Vec::new(),
             standalone: Some(Arc::clone(record)),
         }

@@ -145,6 +145,7 @@ impl Tasks {
             networks: self.context.networks.attachments(&task.addresses),
             blocks_metadata: task.blocks_metadata,
             has_grants: task.has_grants,
+            builds_for_stack: false,
             standalone: None,
         }
     }

@@ -2,12 +2,13 @@
 
 use super::{check_services, conceal, has_whole_host};
 use crate::fixture::{World, payload_ref, payload_spec, spec};
+use wsw_api::ability::Ability;
 use wsw_api::access::{Grant, Kind, Name, Role, User};
 use wsw_api::automation::STACK;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::id::{ServiceId, UserId};
 use wsw_api::payload::{PayloadKind, VERSION_OF};
-use wsw_api::spec::{Mount, ServiceMode, ServiceSpec};
+use wsw_api::spec::{Platform, ServiceMode, ServiceSpec};
 
 pub(super) fn grant(world: &mut World, stack: &str, flags: &[(&str, &str)]) {
     let add = flags
@@ -277,8 +278,9 @@ fn the_metadata_service_needs_a_grant() {
 }
 
 #[test]
-fn a_node_that_cannot_block_the_metadata_service_gets_no_such_task() {
+fn a_node_of_an_earlier_version_gets_no_task_of_a_stack_with_grants() {
     let mut world = world();
+    grant(&mut world, "shop", &[("metadata", "")]);
     world.set_node(1, |node| {
         let description = std::sync::Arc::make_mut(&mut node.description);
         wsw_api::feature::announce(description, 12);
@@ -290,22 +292,23 @@ fn a_node_that_cannot_block_the_metadata_service_gets_no_such_task() {
 }
 
 #[test]
-fn a_node_that_follows_every_link_gets_no_granted_path() {
+fn a_node_that_cannot_isolate_tasks_gets_none_of_a_stack_with_grants() {
     let mut world = world();
+    let linux = Platform {
+        os: "linux".into(),
+        architecture: "amd64".into(),
+    };
     world.set_node(1, |node| {
         let description = std::sync::Arc::make_mut(&mut node.description);
-        wsw_api::feature::announce(description, 12);
+        description.platforms = vec![linux.clone()];
+        description.announce(&Ability::TaskIsolation.lacking("refused"));
     });
-    grant(&mut world, "shop", &[("metadata", ""), ("bind", "/srv:ro")]);
-    let mut spec = service("shop", "files");
-    spec.task.container.mounts.push(Mount {
-        source: "/srv".into(),
-        target: "/srv".into(),
-        read_only: true,
-        ..Mount::default()
+    let [own, free] = ["shop", "old"].map(|stack| {
+        let mut spec = service(stack, "web");
+        spec.task.placement.platforms = vec![linux.clone()];
+        world.create(spec)
     });
-    let [bound, plain] = [spec, service("shop", "web")].map(|spec| world.create(spec));
     world.settle();
-    assert!(!world.show(bound).contains("running running"));
-    assert!(world.show(plain).contains("running running"));
+    assert!(world.show(own).contains("isolation"), "{}", world.show(own));
+    assert!(world.show(free).contains("running running"));
 }

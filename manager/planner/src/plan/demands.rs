@@ -108,6 +108,10 @@ fn of_networks(view: &Store, template: &Template) -> Vec<Ability> {
         (Ability::Ipv6, has_ipv6),
         (Ability::Firewall, has_bridge),
         (
+            Ability::TaskIsolation,
+            has_bridge && view.guarded_stack(&template.service).is_some(),
+        ),
+        (
             Ability::MetadataBlock,
             has_bridge && view.blocks_metadata(&template.service),
         ),

@@ -16,7 +16,7 @@ use wsw_api::feature::{Feature, announced};
 use wsw_api::generic::GenericReservation;
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::labels;
-use wsw_api::mount::{LOCAL_DRIVER, Mount, MountKind};
+use wsw_api::mount::{LOCAL_DRIVER, Mount};
 use wsw_api::object::{CONTAINERS_LABEL, Node, NodeState, Template};
 use wsw_api::spec::{
     Annotations, Availability, Platform, Protocol, PublishMode, Resources, ServiceSpec,
@@ -133,11 +133,12 @@ pub(super) struct Pipeline<'t> {
     host_network: bool,
     propagates: bool,
     has_node_networks: bool,
-    /// What a node has to know for the labels, the log driver and the granted paths.
+    /// What a node has to know for the labels and the log driver.
     options: Option<Feature>,
     needs: Vec<Ability>,
-    /// The grants of its stack have limits that version 0.4.0 ignores.
-    blocks_metadata: bool,
+    /// Its stack has grants. Version 0.4.0 does not isolate its tasks, lets them reach the metadata service, and
+    /// follows every link in the source of a bind mount.
+    has_grants: bool,
 }
 
 impl<'t> Pipeline<'t> {
@@ -150,11 +151,6 @@ impl<'t> Pipeline<'t> {
             .ports
             .iter()
             .filter(|port| port.mode == PublishMode::Host && port.published != 0);
-        // A node of version 0.4.0 follows every link in the source of a bind mount.
-        let has_granted_paths = view.knows(Feature::Owners)
-            && view.guarded_stack(&template.service).is_some()
-            && mounts.iter().any(|mount| mount.kind == MountKind::Bind);
-        let for_paths = has_granted_paths.then_some(Feature::Owners);
         Self {
             constraints: Constraint::parse_all(&placement.constraints).ok(),
             plugins: plugins(template),
@@ -168,10 +164,10 @@ impl<'t> Pipeline<'t> {
             host_network: template.spec.host_network,
             propagates: mounts.iter().any(|mount| !mount.propagation().is_private()),
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
-            options: (template.spec.feature().into_iter().chain(for_paths))
-                .max_by_key(|it| it.level()),
+            options: template.spec.feature(),
             needs: demands::needs(view, template),
-            blocks_metadata: view.knows(Feature::Owners) && view.blocks_metadata(&template.service),
+            has_grants: view.knows(Feature::Owners)
+                && view.guarded_stack(&template.service).is_some(),
         }
     }
 
@@ -196,8 +192,8 @@ impl<'t> Pipeline<'t> {
 
     /// An earlier version cannot say what it lacks. Whatever platform a service names, its image may be a container.
     fn first_lack<'n>(&self, node: &'n Node) -> Option<(Ability, &'n str)> {
-        if self.blocks_metadata && announced(&node.description) < Feature::Owners.level() {
-            return Some((Ability::MetadataBlock, "its version of wsw is too old"));
+        if self.has_grants && announced(&node.description) < Feature::Owners.level() {
+            return Some((Ability::TaskIsolation, "its version of wsw is too old"));
         }
         first_lack(node, &self.needs)
     }
@@ -294,7 +290,7 @@ impl<'t> Pipeline<'t> {
         &self,
         nodes: impl Iterator<Item = &'n Arc<Node>>,
     ) -> Option<String> {
-        if self.needs.is_empty() && !self.blocks_metadata {
+        if self.needs.is_empty() && !self.has_grants {
             return None;
         }
         let mut last = None;

@@ -346,6 +346,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         networks: Vec::new(),
         blocks_metadata: process.blocks_metadata,
         has_grants: false,
+        builds_for_stack: process.is_of_stack,
         standalone: Some(Arc::new(standalone)),
     }
 }

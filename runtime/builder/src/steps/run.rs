@@ -116,6 +116,7 @@ impl Session {
             ulimits: options.ulimits.clone(),
             limits: self.limits(),
             blocks_metadata: self.blocks_metadata(),
+            is_of_stack: self.build.options.rules.is_some(),
             has_low_priority: options.rules.as_ref().is_some_and(|it| it.is_unattended),
         };
         let layer_key = self.uses.reserve_key(&key);

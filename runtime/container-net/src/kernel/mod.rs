@@ -2,6 +2,7 @@
 //!
 //! Never: chooses an address or a rule.
 
+pub(crate) mod bpf;
 pub(crate) mod connection;
 pub(crate) mod conntrack;
 pub(crate) mod namespace;

@@ -1,4 +1,4 @@
-//! Blocking netlink client for interfaces, addresses and routes, and the framing for netfilter.
+//! Blocking netlink client for interfaces, addresses, routes and filters, and the framing for netfilter.
 //!
 //! Owns: one request, one acknowledgement. A socket belongs to the network namespace in which it was
 //! opened.
@@ -6,6 +6,7 @@
 //! `netlink_packet_route` reject a whole message for one attribute of an unexpected form.
 //! Never: decides names or addresses.
 
+mod filters;
 mod interfaces;
 mod routes;
 

@@ -6,7 +6,7 @@
 //! IPv6 subnet as in the IPv4 subnet.
 
 use super::container::{BridgeMember, Member};
-use super::{failed, interfaces, plan, rules};
+use super::{TaskPort, failed, interfaces, plan, rules};
 use crate::container_end;
 use crate::firewall::{self, Firewall, Owner};
 use crate::kernel::netlink::Socket;
@@ -48,6 +48,8 @@ pub struct DefaultBridge {
 #[derive(Debug, Default)]
 struct State {
     is_up: bool,
+    /// Hardware address of the bridge, once it is up or adopted. Earlier versions left its choice to the kernel.
+    mac: Option<[u8; 6]>,
     taken: BTreeMap<TaskId, Ipv4Addr>,
     /// Address that was assigned last, so that a released one is not reused at once.
     last: Option<Ipv4Addr>,
@@ -238,6 +240,32 @@ impl DefaultBridge {
         })
     }
 
+    /// Lets a container send only to the node, and only under its own addresses. Does nothing for one that is not on
+    /// the bridge. Blocking.
+    pub fn isolate(&self, task: TaskId) -> Result<()> {
+        let Some(address) = self.address_of(task) else {
+            return Ok(());
+        };
+        let isolate = || {
+            let bridge_mac = self.lock().mac;
+            let (subnet, bridge_mac) = (self.subnet().zip(bridge_mac))
+                .ok_or_else(|| io::Error::other("the bridge is gone"))?;
+            let port = TaskPort {
+                address,
+                ipv6: self.ipv6_of(task),
+                subnet,
+                gateway: pools::gateway(subnet),
+                bridge_mac,
+            };
+
+            let host = Socket::open()?;
+            let [current, earlier] = interface_names(task);
+            let is_current = host.index(&current)?.is_some();
+            port.isolate(&host, if is_current { &current } else { &earlier })
+        };
+        isolate().map_err(|e| failed("isolate a task on the bridge", &e))
+    }
+
     /// Removes a container's veth and releases its address. Blocking.
     pub fn disconnect(&self, task: TaskId) -> Result<()> {
         Socket::open()
@@ -262,8 +290,13 @@ impl DefaultBridge {
         let subnet = kept.map_or_else(|| self.choose_subnet(), Ok)?;
         // Without an MTU of its own the bridge has the lowest of its ports, which differ once `--mtu`
         // has changed.
-        Socket::open()
-            .and_then(|host| interfaces::ensure_bridge(&host, &self.network(subnet)))
+        let make = |host: Socket| {
+            let index = interfaces::ensure_bridge(&host, &self.network(subnet))?;
+            let bridge = host.links()?.into_iter().find(|link| link.index == index);
+            Ok(bridge.and_then(|link| link.mac))
+        };
+        state.mac = Socket::open()
+            .and_then(make)
             .map_err(|e| failed("make a bridge", &e))?;
         if exists {
             firewall::prepare_bridge(self.name());
@@ -320,6 +353,7 @@ impl DefaultBridge {
         if let Err(error) = host.pin_mac(bridge) {
             tracing::warn!(%error, "cannot pin the hardware address of the bridge");
         }
+        self.lock().mac = bridge.mac;
         for link in all
             .iter()
             .filter(|link| link.master == bridge.index && !veths.contains(&link.name))

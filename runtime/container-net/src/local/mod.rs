@@ -9,6 +9,7 @@
 //! interfaces  bridges and veth pairs     rules   what the firewall has to know
 //! plan        subnets of a new network   routes   default routes of containers
 //! macvlan     parents and interfaces     swarm    macvlan networks of services
+//! task_port   what a task may send on the default bridge
 //! variables   environment of containers with links to others
 //! ```
 //! Owns: the networks, their bridges and rules, the addresses of their containers.
@@ -29,11 +30,13 @@ mod routes;
 mod rules;
 mod store;
 mod swarm;
+mod task_port;
 mod variables;
 
 pub use container::{BridgeMember, ContainerRecord};
 pub use default_bridge::DefaultBridge;
 pub(crate) use default_bridge::interface_name as default_veth;
+pub(crate) use task_port::TaskPort;
 
 use crate::firewall::Firewall;
 use crate::interface::JoinWatch;

@@ -1,10 +1,12 @@
 //! Tests of the default bridge and its addresses.
 
 use super::*;
-use crate::kernel::program;
+use crate::kernel::{has_ipv6, program};
 use crate::net_shim::tests::Shim;
+use std::net::{IpAddr, UdpSocket};
+use std::time::Duration;
 use wsw_api::overlay::shim::{CONTRACT, State as ShimState};
-use wsw_test_support::prerequisites::Prerequisite::Root;
+use wsw_test_support::prerequisites::Prerequisite::{Program, Root};
 use wsw_test_support::require;
 
 fn task(number: u16) -> TaskId {
@@ -18,7 +20,10 @@ fn on_node(test: impl FnOnce(&Network) + Send + 'static) {
         directory.path(),
         "0123456789ab",
         Vec::new(),
-        &Default::default(),
+        &NetworkDefaults {
+            has_ipv6: has_ipv6(),
+            ..NetworkDefaults::default()
+        },
     )
     .unwrap();
     let node = directory.path().join("node");
@@ -104,6 +109,83 @@ fn veths_of_earlier_versions_are_adopted() {
         assert!(exists());
         network.bridge.disconnect(task(1)).unwrap();
         assert!(!exists());
+    });
+}
+
+/// Opens a socket at an address in a namespace; none for the node's.
+fn listen(container: Option<PathBuf>, address: IpAddr) -> UdpSocket {
+    let bind = move || UdpSocket::bind((address, 0));
+    let socket = container.map_or_else(bind, |path| namespace::enter(&path, bind));
+    let socket = socket.unwrap();
+    let limit = Some(Duration::from_secs(30));
+    socket.set_read_timeout(limit).unwrap();
+    socket
+}
+
+fn send(from: &UdpSocket, to: &UdpSocket) {
+    from.send_to(&[], to.local_addr().unwrap()).unwrap();
+}
+
+/// Checks that the next datagram for a socket is one from another.
+#[track_caller]
+fn assert_reaches(from: &UdpSocket, to: &UdpSocket) {
+    send(from, to);
+    let (_, sender) = to.recv_from(&mut [0]).unwrap();
+    assert_eq!(sender, from.local_addr().unwrap());
+}
+
+#[test]
+fn an_isolated_container_reaches_only_the_node() {
+    require!(Root, Program("nft"));
+    on_node(|network| {
+        Socket::open().unwrap().up(LOOPBACK).unwrap();
+        let all = [1, 2, 3, 4].map(task);
+        for own in all {
+            let inside = namespace::make(&network.namespace(own)).unwrap();
+            inside.up(LOOPBACK).unwrap();
+            network.join(own, 0, &Endpoint::default()).unwrap();
+        }
+        // The first one twice, as after a restart of the daemon.
+        for own in [1, 2, 1].map(task) {
+            network.bridge.isolate(own).unwrap();
+        }
+        let addresses = |own: TaskId, is_ipv6: bool| -> (IpAddr, IpAddr) {
+            let (address, _, gateway) = network.bridge.endpoint(own).unwrap();
+            match network.bridge.ipv6_of(own).filter(|_| is_ipv6) {
+                Some(six) => (six.address.into(), six.gateway.into()),
+                None => (address.into(), gateway.into()),
+            }
+        };
+
+        for is_ipv6 in [false, true] {
+            let node = listen(None, addresses(task(1), is_ipv6).1);
+            let [shop, blog, one, other] =
+                all.map(|own| listen(Some(network.namespace(own)), addresses(own, is_ipv6).0));
+            assert_reaches(&node, &blog);
+            assert_reaches(&blog, &node);
+
+            // Directly, and then routed by the node.
+            for is_routed in [false, true] {
+                for target in [&blog, &one] {
+                    let to = target.local_addr().unwrap().ip();
+                    let via = node.local_addr().unwrap().ip();
+                    let route = move || {
+                        ip(&format!("route replace {to} via {via}"));
+                        Ok(())
+                    };
+                    if is_routed {
+                        namespace::enter(&network.namespace(task(1)), route).unwrap();
+                    }
+                    send(&shop, target);
+                }
+                assert_reaches(&shop, &node);
+                assert_reaches(&node, &blog);
+                assert_reaches(&other, &one);
+            }
+        }
+        for own in all {
+            network.detach(own).unwrap();
+        }
     });
 }
 

@@ -1,7 +1,7 @@
 //! Proves with packets that the node's kernel and programs carry the traffic of containers.
 //!
 //! ```text
-//! client ─── node ═ bridge ─── container      NAT, a published port, a client's address, the fence, macvlan
+//! client ─── node ═ bridge ─── container      isolation, NAT, a published port, a client's address, the fence, macvlan
 //! router ─── container                        an overlay network, in `overlay::proof`
 //! ```
 //! Invariants: the rules are written by the code that writes the real ones. All namespaces are new and have no
@@ -25,8 +25,9 @@ use wsw_api::problem::Warning;
 /// Time after which a caller stops waiting for a proof, whose result still counts when it arrives.
 const PROOF_TIMEOUT: Duration = Duration::from_secs(45);
 /// Lacks that are a problem of the node, because most swarms use them.
-const COMMON: [Ability; 4] = [
+const COMMON: [Ability; 5] = [
     Ability::Firewall,
+    Ability::TaskIsolation,
     Ability::Overlay,
     Ability::PortForwarding,
     Ability::ClientAddresses,
@@ -108,6 +109,8 @@ impl Proof {
         let mut results = vec![prove_overlay()];
         match Scene::build() {
             Ok(scene) => {
+                // First, so that the other packets pass the filter, as those of a task do.
+                results.push((Ability::TaskIsolation, scene.prove_isolation()));
                 results.push((Ability::Firewall, scene.prove_firewall(&self.firewall)));
                 if self.has_dnat {
                     results.push((Ability::PortForwarding, scene.prove_port()));

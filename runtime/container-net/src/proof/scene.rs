@@ -2,10 +2,11 @@
 
 use crate::fence::{self, Deadline};
 use crate::firewall::{Bridge, Firewall};
-use crate::kernel::connection::{Server, client};
+use crate::kernel::connection::{CONNECT_TIMEOUT, Server, client};
 use crate::kernel::namespace::Unnamed;
 use crate::kernel::netlink::{Pair, Socket};
 use crate::kernel::{program, socket_option};
+use crate::local::TaskPort;
 use crate::{metadata, ports};
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -22,11 +23,14 @@ const NODE: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
 const GATEWAY: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 1);
 const CONTAINER: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 2);
+/// Address on the bridge that is not the container's.
+const NEIGHBOUR: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 3);
 /// Client of another node.
 const DISTANT: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 85);
 const PREFIX: u8 = 24;
 const PUBLISHED: u16 = 8080;
 const BRIDGE: &str = "bridge";
+const PORT: &str = "container";
 const INSIDE: &str = "eth0";
 /// Lease that outlasts any proof.
 const LEASE: Duration = Duration::from_secs(3_600);
@@ -37,6 +41,10 @@ pub(super) struct Scene {
     container: Unnamed,
     /// In the container.
     server: Server,
+}
+
+fn subnet() -> Subnet {
+    Subnet::v4(Ipv4Addr::from_bits(GATEWAY.to_bits() - 1), PREFIX)
 }
 
 fn index(socket: &Socket, name: &str) -> io::Result<u32> {
@@ -80,7 +88,7 @@ impl Scene {
         let bridge = index(&socket, BRIDGE)?;
         socket.add_address(bridge, GATEWAY, PREFIX)?;
 
-        let (container, inside) = neighbour(&socket, "container", Some(bridge), CONTAINER)?;
+        let (container, inside) = neighbour(&socket, PORT, Some(bridge), CONTAINER)?;
         inside.put_default_route(index(&inside, INSIDE)?, GATEWAY)?;
         let (client, _) = neighbour(&socket, "lan", None, CLIENT)?;
         socket.add_address(index(&socket, "lan")?, NODE, PREFIX)?;
@@ -98,14 +106,44 @@ impl Scene {
             .enter(move || program::nft(&script).map_err(io::Error::other))
     }
 
+    /// The container reaches the node under its own address, and under no other.
+    pub fn prove_isolation(&self) -> io::Result<()> {
+        let port = TaskPort {
+            address: CONTAINER,
+            ipv6: None,
+            subnet: subnet(),
+            gateway: GATEWAY,
+            bridge_mac: mac(GATEWAY),
+        };
+        port.isolate(&self.node.enter(Socket::open)?, PORT)?;
+
+        let server = self.node.enter(|| UdpSocket::bind((GATEWAY, 0)))?;
+        server.set_read_timeout(Some(CONNECT_TIMEOUT))?;
+        let to = server.local_addr()?;
+        self.container.enter(move || {
+            let inside = Socket::open()?;
+            inside.add_address(index(&inside, INSIDE)?, NEIGHBOUR, PREFIX)?;
+            // The first packet makes the container ask for the node's MAC address.
+            for source in [CONTAINER, NEIGHBOUR, CONTAINER] {
+                UdpSocket::bind((source, 0))?.send_to(&[], to)?;
+            }
+            Ok(())
+        })?;
+
+        let lost = |error| io::Error::other(format!("a test packet does not arrive: {error}"));
+        for _ in 0..2 {
+            if server.recv_from(&mut [0]).map_err(lost)?.1.ip() != CONTAINER {
+                return Err(io::Error::other("its filter does not stop a test packet"));
+            }
+        }
+        Ok(())
+    }
+
     /// The container reaches another machine, from the node's address.
     pub fn prove_firewall(&self, firewall: &Arc<Firewall>) -> io::Result<()> {
         let bridge = Bridge {
             interface: BRIDGE.into(),
-            subnets: vec![Subnet::v4(
-                Ipv4Addr::from_bits(GATEWAY.to_bits() - 1),
-                PREFIX,
-            )],
+            subnets: vec![subnet()],
             ..Bridge::default()
         };
         let firewall = firewall.clone();
