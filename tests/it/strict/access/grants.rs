@@ -301,7 +301,20 @@ fn the_access_log_of_a_host_stays_with_the_stack_that_had_the_route() {
     );
 }
 
-/// Returns the rules in the network namespace of a step of a user's build.
+/// Returns the rules in the network namespace of a process, and the filter on its port of the bridge.
+fn rules_of_process(pid: &str) -> String {
+    let inside = |line: &str| {
+        let mut command = Command::new("nsenter");
+        run(command.args(["-n", "-t", pid]).args(line.split(' '))).ok()
+    };
+    // The node's end follows the name, as in `eth0@if7`.
+    let link = inside("ip -o link show eth0");
+    let port = link.split(['@', ':']).nth(2).unwrap();
+    let filter = run(Command::new("tc").args(["filter", "show", "dev", port, "ingress"])).ok();
+    inside("nft list ruleset") + &filter
+}
+
+/// Returns the rules for a step of a user's build.
 fn rules_of_step(user: &Member, image: &str) -> String {
     // The step waits for a writer of a pipe, whose name finds its process.
     let pipe = user.directory().join("step");
@@ -320,11 +333,10 @@ fn rules_of_step(user: &Member, image: &str) -> String {
     };
     let find = || processes_below(&pipe).into_iter().find(is_waiting);
     let step = until_value("the step", find, Option::is_some).unwrap();
-    let mut list = Command::new("nsenter");
-    let rules = run(list.args(["-n", "-t", &step.to_string(), "nft", "list", "ruleset"]));
+    let rules = rules_of_process(&step.to_string());
     kill_and_wait(step);
     build.wait().unwrap();
-    rules.ok()
+    rules
 }
 
 /// Only reads the rules: nothing is sent to these addresses.
@@ -341,7 +353,7 @@ fn containers_and_builds_need_a_grant_for_the_metadata_service() {
         team.wait_running(name, 1);
         let line = format!("inspect -f {{{{.State.Pid}}}} {name}.1");
         let pid = team.line(&line).ok();
-        output(&format!("nsenter -n -t {} nft list ruleset", pid.trim()))
+        rules_of_process(pid.trim())
     };
     let inside = rules_of("shop_web");
     let on_node = output("nft list ruleset bridge");
@@ -351,7 +363,9 @@ fn containers_and_builds_need_a_grant_for_the_metadata_service() {
         }
     }
     team.line("stack grant blog --metadata").ok();
-    assert!(!rules_of("blog_web").contains("169.254"));
+    // With or without the grant, no other container forwards its packets.
+    let is_only_isolated = |rules: String| rules.contains("bpf") && !rules.contains("169.254");
+    assert!(inside.contains("bpf") && is_only_isolated(rules_of("blog_web")));
     let (_, rest) = on_node.split_once("iifgroup != ").unwrap();
     let group = rest.split(' ').next().unwrap();
     let blocked = output(&format!("ip -o link show group {group}"));
@@ -360,10 +374,10 @@ fn containers_and_builds_need_a_grant_for_the_metadata_service() {
     let [ana, eve] = ["ana --stack shop", "eve --stack blog"]
         .map(|user| team.user(&format!("{user} --role deploy")));
     let rules = rules_of_step(&ana, "shop-web");
-    for words in ["169.254.0.0/16", "fd00:ec2::/64", "reject"] {
+    for words in ["169.254.0.0/16", "fd00:ec2::/64", "reject", "bpf"] {
         assert!(rules.contains(words), "{rules}");
     }
-    assert!(!rules_of_step(&eve, "blog-web").contains("169.254"));
+    assert!(is_only_isolated(rules_of_step(&eve, "blog-web")));
 }
 
 #[test]
