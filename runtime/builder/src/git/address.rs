@@ -32,6 +32,8 @@ pub struct Repository {
     pub directory: String,
     /// Set for a user's build. Git runs in the node's network, where plain HTTP would reach local programs.
     pub is_https_only: bool,
+    /// Set for a source. Whoever can push chooses its submodules, so those of other servers need TLS in any case.
+    pub is_followed: bool,
 }
 
 /// User and password of an address, or a token.
@@ -141,6 +143,7 @@ impl Repository {
             reference: reference.to_owned(),
             directory: directory.trim_start_matches('/').to_owned(),
             is_https_only: false,
+            is_followed: false,
         })
     }
 

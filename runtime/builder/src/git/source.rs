@@ -28,6 +28,7 @@ impl Repository {
             let mut parsed = Self::parse(address)?;
             // Submodules must not lead from a public server to programs of the node.
             parsed.is_https_only = url.starts_with("https://");
+            parsed.is_followed = true;
             return match parsed.login {
                 Some(_) => Err(invalid(
                     "it has a login; put that into a secret, and name it with --login-secret",
@@ -51,6 +52,7 @@ impl Repository {
         Ok(Self {
             url: url.to_owned(),
             is_https_only: true,
+            is_followed: true,
             ..checked
         })
     }
@@ -85,7 +87,8 @@ impl Repository {
         };
         let mut own = Self {
             login: self.login.clone(),
-            is_https_only: self.is_https_only,
+            is_https_only: self.is_https_only
+                || (self.is_followed && named.server() != self.server()),
             ..named.clone()
         };
         if own.own_login().is_none() && named.login.is_some() {
@@ -174,6 +177,14 @@ mod tests {
             let error = Repository::of_source(address).unwrap_err().to_string();
             assert!(!error.contains("hidden"), "{error}");
         }
+    }
+
+    #[test]
+    fn a_submodule_without_tls_stays_on_the_server_of_its_source() {
+        let source = Repository::of_source("http://git.lan/shop").unwrap();
+        let needs_tls = |url| source.submodule(url).unwrap().is_https_only;
+        assert!(!needs_tls("http://git.lan/lib"));
+        assert!(needs_tls("http://git.lan:2375/lib") && needs_tls("git://localhost/lib"));
     }
 
     #[test]
