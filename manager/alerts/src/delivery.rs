@@ -25,7 +25,7 @@ impl Delivery {
         Ok(Self {
             address: view.address_of(&receiver).map_err(refusal)?,
             ca: settings.ca.clone(),
-            message,
+            message: message.seen_by(view, &receiver),
             receiver,
         })
     }

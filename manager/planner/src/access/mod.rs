@@ -12,6 +12,8 @@
 //! are an allow list: a new field, label or write does not compile without a decision here. A refusal has no
 //! name of another stack that the request did not have.
 
+#[cfg(test)]
+mod alert_tests;
 mod asks;
 mod conceal;
 #[cfg(test)]

@@ -34,7 +34,7 @@
 //! | secret of a source | `secret_of_source`, at each lookup | users write none |
 //! | volume, store, image | `check_reference` | the reference takes the name |
 //! | DNS name | `check_unclaimed`, for the full name of a service | `hosts`; a short name in a shared network is anybody's |
-//! | host of a route | `hosts`: it needs a grant | the same |
+//! | host of a route | `hosts`: it needs a grant, and yields to better claims (`store/routes/precedence.rs`) | the same |
 //! | stack, project, source, standalone container | only administrators name them | users name none |
 //!
 //! Not checked are the names in an administrator's commands about one object, such as `volume import`, and the volumes

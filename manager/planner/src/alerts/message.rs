@@ -3,9 +3,10 @@
 //! Invariant: they have no character that a chat reads as a mention, a link or markup, and a line break
 //! only between lines.
 
+use crate::Store;
 use std::sync::Arc;
 use wsw_api::alert::Alert;
-use wsw_api::alert::settings::Settings;
+use wsw_api::alert::settings::{Receiver, Settings};
 use wsw_api::problem::Object;
 use wsw_api::time::{DAY, HOUR, MINUTE, Nanos, SECOND, Time};
 
@@ -92,6 +93,26 @@ impl Message {
             alerts: vec![Arc::new(notice)],
             ..Self::empty(settings, receiver, at)
         }
+    }
+
+    /// Leaves out the names of other stacks and their services, if the receiver is that of a stack with grants.
+    pub fn seen_by(mut self, view: &Store, receiver: &Receiver) -> Self {
+        let stacks = &receiver.stacks;
+        if !stacks.iter().any(|it| view.grants().contains_key(it)) {
+            return self;
+        }
+        for alert in self.alerts.iter_mut().map(Arc::make_mut) {
+            // These also affect the services outside of all stacks.
+            let is_of_nodes = matches!(
+                alert.subject.object,
+                Object::Managers | Object::Nodes | Object::Node | Object::Machine
+            );
+            if is_of_nodes || !alert.stacks.iter().all(|it| stacks.contains(it)) {
+                alert.detail.clear();
+                alert.stacks.retain(|it| stacks.contains(it));
+            }
+        }
+        self
     }
 
     /// The same for each attempt, also that of another leader: the FNV-1a hash of what it tells.

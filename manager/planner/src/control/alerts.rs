@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::access::{Kind, Name};
 use wsw_api::alert::settings::{CONFIG, HEARTBEAT, Settings};
-use wsw_api::alert::{self, Address, Alert, MAX_MUTE, MAX_MUTE_DAYS, MAX_MUTES};
+use wsw_api::alert::{self, Alert, MAX_MUTE, MAX_MUTE_DAYS, MAX_MUTES};
 use wsw_api::entry::{Change, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
@@ -33,7 +33,7 @@ pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec)
     if kind == PayloadKind::Secret {
         let settings = view.alert_settings().unwrap_or_default();
         for (user, receiver) in settings.all().filter(|(_, it)| it.secret == *name) {
-            Address::parse(content, receiver.format.schemes())
+            view.address_in(spec, &receiver)
                 .map_err(|why| invalid(format!("secret {name} is the address of {user}: {why}")))?;
         }
     } else if name == CONFIG && Settings::are_meant_by(content) {

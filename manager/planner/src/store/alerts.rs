@@ -3,10 +3,11 @@
 use super::Store;
 use imbl::OrdMap;
 use std::sync::Arc;
+use wsw_api::access::stack_of;
 use wsw_api::alert::settings::{CONFIG, Receiver, Settings};
 use wsw_api::alert::{Address, Alert};
 use wsw_api::error::Result;
-use wsw_api::payload::PayloadKind;
+use wsw_api::payload::{PayloadKind, PayloadSpec};
 use wsw_api::problem::Subject;
 use wsw_api::time::Time;
 
@@ -33,8 +34,32 @@ impl Store {
         let name = &receiver.secret;
         let secret = self.payload_by_name(PayloadKind::Secret, name);
         let secret = secret.ok_or_else(|| format!("secret {name} not found"))?;
-        Address::parse(secret.spec.data.reveal(), receiver.format.schemes())
+        self.address_in(&secret.spec, receiver)
             .map_err(|why| format!("secret {name}: {why}"))
+    }
+
+    /// Reads a version of that secret. The users of a stack choose the content of its secrets. So such an address
+    /// gets only that stack's alerts, and needs TLS: a plain request would reach the programs of the leader's node.
+    pub(crate) fn address_in(
+        &self,
+        secret: &PayloadSpec,
+        receiver: &Receiver,
+    ) -> Result<Address, String> {
+        let schemes @ [_, secure] = receiver.format.schemes();
+        let address = Address::parse(secret.data.reveal(), schemes)?;
+        let Some(stack) = self.guarded(stack_of(&secret.annotations.labels)) else {
+            return Ok(address);
+        };
+        let rule = if receiver.stacks != [stack] {
+            format!("its receiver needs stacks: [{stack}]")
+        } else if !address.url.starts_with(&format!("{secure}://")) {
+            format!("its URL has to begin with {secure}://")
+        } else {
+            return Ok(address);
+        };
+        Err(format!(
+            "the users of stack {stack} can replace it, so {rule}"
+        ))
     }
 }
 
