@@ -4,7 +4,7 @@
 use crate::harness::containers::{INFINITE, infinite};
 use crate::harness::{Net, Node, Root, require, run, until, until_value};
 use std::io::Write;
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -97,6 +97,18 @@ impl Peer {
             other.address
         );
     }
+}
+
+/// Returns true if a datagram arrives at a port of another peer.
+fn delivers(from: &Peer, to: &Peer, port: u16) -> bool {
+    let open = |peer: &Peer, port: u16| {
+        peer.inside(|| UdpSocket::bind((peer.address, port)))
+            .unwrap()
+    };
+    let server = open(to, port);
+    server.set_read_timeout(Some(CONNECT_TIMEOUT)).unwrap();
+    open(from, 0).send_to(&[], (to.address, port)).unwrap();
+    server.recv(&mut [0]).is_ok()
 }
 
 /// A node that is no router, and a neighbour that sends all its packets to it.
@@ -258,6 +270,52 @@ fn neighbours_reach_only_what_the_options_open() {
     assert!(node.line(&apart).failed().contains("cannot apply"));
     let isolated = format!("network create {OPTION}.gateway_mode_ipv4=isolated bad");
     assert!(node.line(&isolated).failed().contains("--internal"));
+}
+
+#[test]
+fn tasks_reach_only_the_node_and_published_ports_on_the_default_bridge() {
+    require!(Root);
+    let net = Net::of(2);
+    let mut lan = Lan::on(&net, net.node(0, &[]));
+    lan.node
+        .line(&format!("swarm init --advertise-addr {NODE}"))
+        .ok();
+    let [web, other] = [("web", "-p 8080:80"), ("other", "--replicas 1")].map(|(name, flags)| {
+        let create = "service create -q --no-resolve-image --stop-grace-period 0s";
+        lan.node
+            .line(&format!("{create} --name {name} {flags} {INFINITE}"))
+            .ok();
+        lan.inspect(&format!("{name}.1"), "IPAddress")
+    });
+    let (one, two) = (lan.container("bridge"), lan.container("bridge"));
+
+    for client in [&web, &other, &one, &lan.neighbour] {
+        client.reaches_published(&web);
+    }
+    lan.works(&other);
+    other.misses(&web, 81);
+    for node in [&lan.host, &lan.neighbour] {
+        assert!(delivers(&other, node, 4791) && !delivers(&other, node, 4790));
+    }
+
+    // As an earlier version has left its tasks.
+    lan.node.kill();
+    lan.host.sh("for port in $(tc qdisc | awk '/clsact/ { print $5 }'); do tc qdisc del dev $port clsact; done");
+    other.reaches(&one, 80);
+    lan.node.restart();
+    until_value(
+        "the filter",
+        || delivers(&other, &one, 81),
+        |arrives| !arrives,
+    );
+
+    lan.node.kill();
+    lan.host.sh("nft flush ruleset");
+    other.misses(&one, 80);
+    other.misses(&web, 81);
+    other.reaches(&lan.host, 80);
+    two.reaches(&one, 80);
+    lan.node.restart();
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use super::forwarding::Guard;
 use super::{Bridge, Family};
+use crate::overlay::PLAIN_PORT;
 use std::net::IpAddr;
 use wsw_api::network_options::GatewayMode;
 use wsw_api::standalone::ContainerPort;
@@ -146,7 +147,14 @@ pub(super) fn script(
     if bridges.is_empty() {
         return deleted;
     }
-    let mut forward: Vec<String> = filter(bridges).iter().map(line).collect();
+    let interfaces: Vec<_> = bridges.iter().map(|it| it.interface.as_str()).collect();
+    let interfaces = format!("{{ \"{}\" }}", interfaces.join("\", \""));
+    // At the port of unencrypted networks a container could send under the address of any task, and NAT would take it
+    // past the firewall of another node.
+    let tunnel = format!("iifname {interfaces} udp dport {PLAIN_PORT} ct direction original drop");
+    let mut forward = vec![format!("oifname != {interfaces} {tunnel}")];
+    let input = vec![tunnel];
+    forward.extend(filter(bridges).iter().map(line));
     forward.extend(guards.iter().flat_map(guard));
     let (mut nat, mut mark) = (Vec::new(), Vec::new());
     for family in Family::ALL {
@@ -175,14 +183,13 @@ pub(super) fn script(
     let unmark = vec![format!("meta mark {MARK} meta mark set 0")];
     let mut output = Vec::new();
     if let Some(user) = guests {
-        let interfaces: Vec<_> = bridges.iter().map(|it| it.interface.as_str()).collect();
         output.push("ct status dnat accept".to_owned());
         output.push(format!(
-            "ct state new meta skuid {user} oifname {{ \"{}\" }} reject",
-            interfaces.join("\", \"")
+            "ct state new meta skuid {user} oifname {interfaces} reject"
         ));
     }
     let chains = [
+        ("input", "filter hook input priority 0", &input),
         ("output", "filter hook output priority 0", &output),
         ("set_mark", "filter hook prerouting priority 1000", &mark),
         ("unmark_input", "filter hook input priority -1000", &unmark),

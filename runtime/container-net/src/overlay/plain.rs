@@ -29,7 +29,7 @@ use wsw_archive::files;
 /// Device for packets to other nodes without encryption. The rules contain its name.
 pub(super) const DEVICE: &str = "wsw1";
 /// Registered port of VXLAN-GPE.
-const PORT: u16 = 4_790;
+pub(crate) const PORT: u16 = 4_790;
 /// Pause before another attempt to make the device: another program may use the port.
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Address for documentation, which no task has.
