@@ -306,11 +306,23 @@ impl Runtime {
             .unwrap_or_default()
     }
 
-    /// What containers of this node lack because their rules are refused now.
+    /// What containers of this node lack because their rules are refused now, or their runtime fails.
     pub fn refusals(&self) -> Vec<wsw_api::ability::Lack> {
         self.containers()
-            .map(|it| it.refusals())
+            .map(|it| it.refusals().into_iter().chain(it.runtime_lack()).collect())
             .unwrap_or_default()
+    }
+
+    /// The error of crun or runc for as long as it fails; none without containers.
+    pub fn oci_problems(&self) -> Option<tokio::sync::watch::Receiver<Option<Warning>>> {
+        Some(self.containers().ok()?.runtime_check().problems())
+    }
+
+    /// Tests crun or runc. A failure is one of the [problems](Self::problems) afterwards.
+    pub async fn check_oci(&self) {
+        if let Ok(containers) = self.containers() {
+            let _ = containers.runtime_check().run().await;
+        }
     }
 
     /// Proof of the containers' data plane; none without containers.

@@ -218,6 +218,60 @@ fn broken_runtimes_are_reported() {
 }
 
 #[test]
+fn a_runtime_that_breaks_later_ends_no_task() {
+    require!(Root);
+    let breakable = r#"if [ -e "$0.broken" ]; then echo libfoo is gone >&2; exit 127; fi
+PATH=/usr/sbin:/usr/bin:/sbin:/bin exec runc "$@""#;
+    let (node, programs) = node_with(&[("crun", "exit 1"), ("runc", breakable)], &[]);
+    let checked = "--health-cmd true --health-interval 100ms --health-retries 3";
+    for (name, flags) in [("web", checked), ("old", "--stop-grace-period 1s")] {
+        node.line(&format!(
+            "service create -d --name {name} {flags} {INFINITE}"
+        ))
+        .ok();
+        node.wait_running(name, 1);
+    }
+    let says = |words: &[&str], wanted: &str| {
+        until_value(
+            wanted,
+            || node.wsw(words).to_string(),
+            |shown| shown.contains(wanted),
+        )
+    };
+
+    let mark = programs.path().join("runc.broken");
+    std::fs::write(&mark, "").unwrap();
+    node.line("service scale -d old=0").ok();
+    says(&["service", "why", "old"], "it cannot be stopped");
+    says(&["service", "why", "web"], "its health is unknown");
+    says(
+        &["service", "why", "web"],
+        "lacks a working container runtime",
+    );
+    says(&["doctor"], "runc fails: libfoo is gone");
+    node.problem("", "node warning");
+
+    std::fs::remove_file(&mark).unwrap();
+    says(&["service", "why", "web"], "No problem found.");
+    let tasks = node.tasks("web");
+    assert_eq!(tasks.len(), 1, "{tasks:?}");
+    assert_eq!(tasks[0]["Status"]["State"], "running");
+
+    // A command that the image does not have is the task's own failure.
+    let spec = serde_json::json!({"Name": "sick", "TaskTemplate": {
+        "RestartPolicy": {"Condition": "none"},
+        "ContainerSpec": {"Image": INFINITE, "StopGracePeriod": 1_000_000, "Healthcheck":
+            {"Test": ["CMD", "nosuch"], "Interval": 100_000_000, "Retries": 1}},
+    }});
+    node.api("POST", "/services/create", spec.to_string().as_bytes());
+    let failed = node.wait_task("sick", "failed");
+    assert!(
+        failed["Status"]["Err"].to_string().contains("unhealthy"),
+        "{failed}"
+    );
+}
+
+#[test]
 fn additional_shims_are_selected_by_name() {
     require!(Root);
     let flag = format!("--add-runtime=other={SHIM}");

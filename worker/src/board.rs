@@ -239,6 +239,21 @@ impl Board {
         }
     }
 
+    /// Sets or removes the text that the status of a running task has while it is not known to be well.
+    pub fn set_trouble(&self, id: TaskId, trouble: Option<&str>) {
+        let mut inner = self.lock();
+        let Inner { rows, problems, .. } = &mut *inner;
+        let row = rows.get_mut(&id);
+        let Some(row) = row.filter(|row| row.trouble.as_deref() != trouble) else {
+            return;
+        };
+        row.trouble = trouble.map(Arc::from);
+        if row.update_remark(problems) {
+            inner.queue(id);
+            self.changed.notify_one();
+        }
+    }
+
     /// Queues current statuses again when a session closed before the leader confirmed them.
     pub fn requeue(&self, ids: impl IntoIterator<Item = TaskId>) {
         let mut inner = self.lock();

@@ -207,6 +207,7 @@ impl Run {
                 if state == State::Unhealthy {
                     // The task is stopped now, whatever a later probe returns.
                     self.health_checker = None;
+                    self.driver.board.set_trouble(self.driver.task, Some(UNHEALTHY));
                 }
                 return Event::Recheck;
             }

@@ -4,7 +4,8 @@
 //! decides what a result means.
 //! Invariants: one probe per task at a time. A probe that exceeds its timeout is killed, and its
 //! exit is awaited, so that probes do not accumulate. A paused task is not probed; a restarted task
-//! starts again with an empty result.
+//! starts again with an empty result. A probe that the node could not run says nothing about the task, so it
+//! has no result.
 //! Never: stops a task (its driver does).
 
 use crate::board::Board;
@@ -13,10 +14,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
-use wsw_api::TaskId;
 use wsw_api::event::What;
 use wsw_api::exec::Command;
 use wsw_api::health::{Check, MAX_OUTPUT, Probe, State};
+use wsw_api::{Error, TaskId};
 use wsw_runtime::RunState;
 
 /// Exit code that stands for a probe that could not run or timed out.
@@ -64,6 +65,7 @@ async fn run_probes(
         .and_then(|controller| Some(controller.interactive().ok()??.run_state()))
         .unwrap_or(constant);
     let (mut started, mut restarts) = (clock::now(), run_state.borrow().restarts);
+    let mut is_unknown = false;
     loop {
         let Ok(now) = run_state
             .wait_for(|state| !state.paused)
@@ -89,11 +91,24 @@ async fn run_probes(
             continue;
         }
         let start = clock::now();
-        let (code, output) = probe(board, task, check).await;
+        let probed = probe(board, task, check).await;
         if run_state.has_changed().unwrap_or_default() {
             // The task was paused or restarted during the probe: discard the result.
             continue;
         }
+        let (code, output) = match probed {
+            Err(error) if error.is_retryable() => {
+                let trouble = format!("its health is unknown: {error}");
+                board.set_trouble(task, Some(&trouble));
+                is_unknown = true;
+                continue;
+            }
+            probed => probed.unwrap_or_else(not_started),
+        };
+        if std::mem::take(&mut is_unknown) {
+            board.set_trouble(task, None);
+        }
+
         let result = Probe {
             start,
             end: clock::now(),
@@ -109,11 +124,11 @@ async fn run_probes(
 }
 
 /// Runs the check once and returns its exit code and output.
-async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String) {
+async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> Result<(i32, String), Error> {
     if let Ok(controller) = board.controllers.of(task)
         && let Some(result) = controller.probe().await
     {
-        return result.map_or_else(|output| (1, output), |output| (0, output));
+        return Ok(result.map_or_else(|output| (1, output), |output| (0, output)));
     }
     let command = Command {
         args: check.args.clone(),
@@ -124,23 +139,21 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> (i32, String)
     run(board, task, command, Duration::from_nanos(check.timeout)).await
 }
 
+/// Exit code and output that stand for a command that could not be started.
+pub fn not_started(error: Error) -> (i32, String) {
+    (NO_CODE, error.message)
+}
+
 /// Runs a command in a container, and returns its exit code and output.
 pub async fn run(
     board: &Arc<Board>,
     task: TaskId,
     command: Command,
     timeout: Duration,
-) -> (i32, String) {
-    let begun = async {
-        let id = execs::create(board, task, command)?;
-        let streams = execs::start(board, &id, None).await?;
-        Ok::<_, wsw_api::Error>((id, streams))
-    };
+) -> Result<(i32, String), Error> {
+    let id = execs::create(board, task, command)?;
     // The timeout begins after the start, which depends on the node and not on the task.
-    let (id, mut streams) = match begun.await {
-        Ok(begun) => begun,
-        Err(error) => return (NO_CODE, error.message),
-    };
+    let mut streams = execs::start(board, &id, None).await?;
     let (mut output, mut cut) = (Vec::new(), false);
     let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
     let mut late = false;
@@ -166,18 +179,15 @@ pub async fn run(
     // A slow shim may report a success only after the timeout.
     if late && code != Some(0) {
         let words = format!("Health check exceeded timeout ({timeout:?})");
-        return (
+        return Ok((
             NO_CODE,
             if text.is_empty() {
                 words
             } else {
                 format!("{words}: {text}")
             },
-        );
+        ));
     }
-    (
-        code.and_then(|code| i32::try_from(code).ok())
-            .unwrap_or(NO_CODE),
-        text,
-    )
+    let code = code.and_then(|code| i32::try_from(code).ok());
+    Ok((code.unwrap_or(NO_CODE), text))
 }

@@ -47,6 +47,8 @@ pub struct Row {
     pub ends_since: Option<Instant>,
     /// Text about restarts without a manager, for its status while it runs.
     pub note: Option<Arc<str>>,
+    /// Why the running task is not known to be well: its health, or a stop that fails.
+    pub trouble: Option<Arc<str>>,
     /// A user has frozen its processes.
     pub is_paused: bool,
 }
@@ -60,13 +62,14 @@ impl Row {
             queued: false,
             ends_since: None,
             note: None,
+            trouble: None,
             is_paused: false,
         }
     }
 
     /// Error text of its status while it runs, given the problems of published ports.
     pub fn remark(&self, problems: &BTreeMap<ServiceId, Arc<str>>) -> Arc<str> {
-        let problem = problems.get(&self.record.service);
+        let problem = self.trouble.as_ref().or(problems.get(&self.record.service));
         match self.is_paused {
             true => PAUSED.into(),
             false => problem.or(self.note.as_ref()).cloned().unwrap_or_default(),

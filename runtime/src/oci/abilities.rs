@@ -3,7 +3,7 @@
 //! Owns: the times at which the proof of the data plane is repeated.
 
 use super::Containers;
-use super::bundle::confine;
+use super::bundle::{Record, confine};
 use crate::executor::TaskRequest;
 use std::sync::Weak;
 use std::time::Duration;
@@ -53,6 +53,22 @@ impl Containers {
         firewall.into_iter().chain(others).collect()
     }
 
+    /// The lack of a node whose crun or runc has broken. Cheap.
+    pub(crate) fn runtime_lack(&self) -> Option<Lack> {
+        let warning = self.runtime_check.problem()?;
+        Some(Ability::Runtime.lacking(warning.problem))
+    }
+
+    /// Finds out whether the node's runtime is to blame for a call that a container's shim has refused.
+    pub(super) async fn runtime_fault(&self, record: &Record) -> Option<String> {
+        // Other shims do not use it.
+        self.tools.options(&record.runtime)?;
+        match self.runtime_check.problem() {
+            Some(known) => Some(known.problem),
+            None => self.runtime_check.run().await.err(),
+        }
+    }
+
     /// Refuses the task of a service on a bridge that is cut off. A standalone container may still be of use.
     pub(super) fn check_way_out(&self, request: &TaskRequest) -> Result<()> {
         let is_affected = Owner::of(request.task, request.service) != Owner::Standalone
@@ -82,7 +98,7 @@ impl Containers {
         let lacks_init = confine::init(&self.tools.path).is_err();
         let known = [
             (Ability::Shim, self.shim_problem.clone()),
-            (Ability::Overlay, self.router.missing().map(str::to_owned)),
+            (Ability::Overlay, self.router.missing().map(|it| it.problem)),
             (Ability::PlainOverlay, self.router.plain_problem()),
             (Ability::AppArmor, self.tools.apparmor.clone().err()),
             (
@@ -95,6 +111,7 @@ impl Containers {
         let known = known.filter_map(|(ability, reason)| Some(ability.lacking(reason?)));
         let proved = self.proof.lacks().borrow().clone();
         known
+            .chain(self.runtime_lack())
             .chain(proved)
             .chain(self.refusals())
             .chain(self.missing_limits().lacks())
@@ -105,7 +122,7 @@ impl Containers {
     /// for an image of unknown kind.
     pub(super) fn check_needs(&self, request: &TaskRequest) -> Result<()> {
         let has_overlay = !request.networks.is_empty() && !request.spec.host_network;
-        if let Some(why) = self.router.missing().filter(|_| has_overlay) {
+        if let Some(Warning { problem: why, .. }) = self.router.missing().filter(|_| has_overlay) {
             return Err(Error::Unsupported(format!(
                 "overlay networks: this node has none for containers: {why}"
             )));
@@ -136,17 +153,16 @@ impl Containers {
                 "install a supported version of containerd, and restart the daemon",
             ));
         }
+        all.extend(self.runtime_check.problem());
         if let Some(Warning { problem, fix }) = self.network.firewall().problem() {
             reported.push(Ability::Firewall);
             let problem = format!("containers cannot reach other machines: {problem}");
             all.push(Warning::new(problem, fix));
         }
-        if let Some(why) = self.router.missing() {
+        if let Some(Warning { problem, fix }) = self.router.missing() {
             reported.push(Ability::Overlay);
-            all.push(Warning::new(
-                format!("no overlay networks for containers: {why}"),
-                "install nftables, run modprobe tun, and restart the daemon",
-            ));
+            let problem = format!("no overlay networks for containers: {problem}");
+            all.push(Warning::new(problem, fix));
         }
         if let Some(warning) = self.router.problem() {
             reported.push(Ability::Overlay);

@@ -233,7 +233,11 @@ impl Container {
                     oci.filters.learn(&oci.tools.states(), self.task);
                     self.lock().created = true;
                 }
-                Err(refusal) => return Err(refused("create", &program, refusal)),
+                Err(refusal) => {
+                    // A node whose runtime is to blame announces that, and gets no further task.
+                    oci.runtime_fault(record).await;
+                    return Err(refused("create", &program, refusal));
+                }
             }
         }
         read_only::complete(&oci.bundles, self.task).await?;
@@ -407,14 +411,17 @@ impl Container {
     /// Sends a signal that is meant to stop the task.
     pub(super) async fn signal(&self, signal: u32) -> Result<()> {
         self.lock().stopping = true;
-        let Ok((shim, _)) = self.running() else {
+        let Ok((shim, record)) = self.running() else {
             return Ok(());
         };
         let sent = match shim.kill(&self.task.to_string(), "", signal, false).await {
             // The task has exited already; `wait` reports it.
             Ok(()) | Err(Refusal::Died(_)) => Ok(()),
             Err(refusal) if is_gone(&refusal) => Ok(()),
-            Err(refusal) => Err(refusal.into()),
+            Err(refusal) => {
+                let fault = self.oci()?.runtime_fault(&record).await;
+                Err(fault.map_or_else(|| refusal.into(), Error::Temporary))
+            }
         };
         self.resume_if_paused(&shim).await;
         sent

@@ -287,7 +287,13 @@ impl Interactive for Container {
         let (shim, record) = self.running()?;
         let oci = self.oci()?;
         let started = ContainerExec::start(&oci, shim, &record, id, command, size);
-        let (exec, streams) = started.await?;
+        let (exec, streams) = match started.await {
+            Err(error @ Error::NotStarted { .. }) => {
+                let fault = oci.runtime_fault(&record).await;
+                return Err(fault.map_or(error, Error::Temporary));
+            }
+            started => started?,
+        };
         let exec: Arc<dyn Exec> = Arc::new(exec);
         Ok((exec, streams))
     }

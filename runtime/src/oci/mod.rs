@@ -49,6 +49,7 @@ use crate::wasm::bundle::boot_id;
 use bundle::{Bundles, Record};
 use container::Container;
 use exited_files::ExitedRoots;
+use host::runtime_check::RuntimeCheck;
 use host::tools::Tools;
 use io::logs::Pump;
 use network::removals::Removals;
@@ -105,6 +106,7 @@ pub(crate) struct Containers {
     services: Arc<Services>,
     ports: Arc<Ports>,
     proof: Arc<Proof>,
+    runtime_check: Arc<RuntimeCheck>,
     /// Directory of the files that containers write.
     writable: PathBuf,
     /// Mounted roots of exited containers.
@@ -205,6 +207,7 @@ impl Containers {
             },
             wasm_cgroups,
             bundles,
+            runtime_check: RuntimeCheck::new(&tools, directory),
             tools,
             groups,
             shim_problem,
@@ -252,6 +255,10 @@ impl Containers {
 
     pub(crate) fn proof(&self) -> &Arc<Proof> {
         &self.proof
+    }
+
+    pub(crate) fn runtime_check(&self) -> &Arc<RuntimeCheck> {
+        &self.runtime_check
     }
 
     /// Overlay networks; none if this node cannot have any.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use wsw_api::event::What;
 use wsw_api::health::State;
-use wsw_api::task::OUT_OF_MEMORY;
+use wsw_api::task::{OUT_OF_MEMORY, UNHEALTHY};
 use wsw_api::{DesiredState, TaskState, TaskStatus};
 use wsw_runtime::{Error, Exit};
 
@@ -57,9 +57,13 @@ impl Run {
             self.driver.board.emit(self.driver.task, What::Unpaused);
         }
         if let Err(error) = result {
-            // A lost signal needs no handling: the exit or, after the grace period, SIGKILL
-            // follows.
+            // The exit or, after the grace period, SIGKILL follows. Until then the status says why it still runs.
             tracing::debug!(task = %self.driver.task, %error, "cannot deliver signal");
+            let subject = if is_unhealthy { UNHEALTHY } else { "it" };
+            let trouble = format!("{subject} cannot be stopped: {error}");
+            self.driver
+                .board
+                .set_trouble(self.driver.task, Some(&trouble));
         }
         self.deadline = Some(Instant::now() + limit);
         Event::Recheck

@@ -22,7 +22,8 @@ const SHOWN_OUTPUT: usize = 200;
 /// Runs the commands one after the other, until one fails.
 async fn run(board: Arc<Board>, task: TaskId, commands: Vec<Command>) -> Result<(), String> {
     for (number, command) in (1..).zip(commands) {
-        let (code, output) = health::run(&board, task, command, Duration::MAX).await;
+        let result = health::run(&board, task, command, Duration::MAX).await;
+        let (code, output) = result.unwrap_or_else(health::not_started);
         if code != 0 {
             let last = output.trim_end().lines().last().unwrap_or_default();
             return Err(format!(

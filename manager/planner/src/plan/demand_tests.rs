@@ -1,6 +1,6 @@
 //! Scenarios of nodes that lack something that tasks need or wish for.
 
-use super::diagnosis::{problem, refusals};
+use super::diagnosis::{lack_behind, problem, refusals};
 use crate::fixture::{World, node_id, spec};
 use std::sync::Arc;
 use wsw_api::ability::Ability;
@@ -106,6 +106,26 @@ fn a_task_waits_with_the_reason_until_its_node_has_what_it_needs() {
 }
 
 #[test]
+fn a_broken_runtime_is_blamed_for_the_problems_of_containers_only() {
+    let mut world = world_without(Ability::Runtime);
+    let guest = world.create(limited("guest", "wasi"));
+    let old = world.create(limited("old", "linux"));
+    assert_eq!(running(&mut world, old), [0, 2]);
+    lack(&mut world, 2, Ability::Runtime);
+    let new = world.create(limited("new", "linux"));
+    assert_eq!(running(&mut world, new), [0, 0]);
+
+    let blamed = |id| {
+        let service = world.store.service(&id).unwrap();
+        let found = problem(&world.store, service, world.now)?;
+        Some(lack_behind(&world.store, service, &found))
+    };
+    assert_eq!(blamed(guest), None);
+    assert_eq!(blamed(old), Some(Some(Ability::Runtime)));
+    assert_eq!(blamed(new), Some(Some(Ability::Runtime)));
+}
+
+#[test]
 fn a_node_that_lacks_a_wish_is_the_last_choice() {
     let mut world = world_without(Ability::PortForwarding);
     let published = |name| {
@@ -132,7 +152,9 @@ fn an_update_stops_no_task_whose_successor_would_find_no_node() {
     lack(&mut world, 2, Ability::MemoryLimit);
     let found = problem(&world.store, world.store.service(&web).unwrap(), world.now).unwrap();
     assert!(
-        found.reason.contains("could not start again on n2"),
+        found
+            .reason
+            .contains("had to start again on n2, it could not"),
         "{found:?}"
     );
 

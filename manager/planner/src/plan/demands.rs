@@ -9,7 +9,7 @@ use crate::store::network_row;
 use crate::{Store, backups};
 use wsw_api::ability::Ability;
 use wsw_api::host_labels;
-use wsw_api::labels::FAILOVER;
+use wsw_api::labels::{FAILOVER, RUNTIME};
 use wsw_api::object::{Node, Service, Template};
 use wsw_api::spec::{Confinement, Mount, MountKind, Platform};
 use wsw_api::standalone::HostOptions;
@@ -59,6 +59,17 @@ pub(super) fn wishes(view: &Store, service: &Service, template: &Template) -> Ve
     wishes
 }
 
+/// Returns the abilities without which a task that is, or may be, a container fails.
+pub(super) fn vital(view: &Store, template: &Template) -> Vec<Ability> {
+    let platforms = &template.spec.placement.platforms;
+    if !platforms.is_empty() && platforms.iter().all(Platform::is_wasm) {
+        return Vec::new();
+    }
+    let mut all = of_container(view, template);
+    all.push(Ability::Shim);
+    all
+}
+
 /// Returns the first of these abilities that a node lacks, with the reason.
 pub(super) fn first_lack<'n>(node: &'n Node, abilities: &[Ability]) -> Option<(Ability, &'n str)> {
     let lack = |ability: &Ability| Some((*ability, node.description.lacks(*ability)?));
@@ -75,6 +86,8 @@ fn of_container(view: &Store, template: &Template) -> Vec<Ability> {
     );
 
     let mut needs = Vec::new();
+    // Another shim may work without crun and runc.
+    needs.extend((!spec.container.labels.contains_key(RUNTIME)).then_some(Ability::Runtime));
     if !spec.host_network && host.network.is_none() {
         needs.extend(of_networks(view, template));
     }

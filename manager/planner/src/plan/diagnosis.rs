@@ -4,7 +4,7 @@
 //! answer, or have done their work. `crate::problems` adds the advice.
 //! Never: changes anything. It reads the state for people.
 
-use super::filter::Pipeline;
+use super::filter::{Filter, Pipeline};
 use super::nodes::{Table, takes_tasks};
 use super::restart::Cause;
 use super::standing::may_end;
@@ -13,6 +13,7 @@ use crate::Store;
 use crate::volumes::{self, Mounted, node_name};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use wsw_api::ability::Ability;
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::object::{Node, Service, UpdateState};
 use wsw_api::offline::RESTARTED;
@@ -99,8 +100,11 @@ pub fn has_failed(service: &Service, task: &Task) -> bool {
 /// Returns the most serious problem of a service. `now` is the wall clock's time.
 pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Finding> {
     let spec = &service.spec;
-    if service.pending_delete || is_stopped(&spec.annotations.labels) || job::is_skipped(service) {
+    if service.pending_delete {
         return None;
+    }
+    if is_stopped(&spec.annotations.labels) || job::is_skipped(service) {
+        return unstopped(view, service);
     }
     let slots = slots(view, service).into_values();
     let of_tasks = slots.filter_map(|slot| slot.problem(view, service, now));
@@ -120,6 +124,7 @@ pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Finding> {
     let nowhere = is_nowhere.then(|| Finding::new(Kind::NoNode, "no suitable node", None));
     let all = of_tasks.chain(paused).chain(asleep).chain(nowhere);
     let known = all
+        .chain(unstopped(view, service))
         .chain(last_run(view, service))
         .chain(last_start(view, service));
     let mut found = match (known.min_by_key(|it| it.kind), shortfall(view, service)) {
@@ -134,6 +139,51 @@ pub fn problem(view: &Store, service: &Service, now: Time) -> Option<Finding> {
     Some(found)
 }
 
+/// Returns a task that is to stop, and that its node reports as running with an error.
+fn unstopped(view: &Store, service: &Service) -> Option<Finding> {
+    if !view.has_troubled_tasks(&service.id) {
+        return None;
+    }
+    let task = view.tasks_of_service(&service.id).find(|task| {
+        !task.desired.wants_run()
+            && task.status.state == TaskState::Running
+            && has_error(task)
+            && task.node.is_some_and(|node| view.answers(&node))
+    })?;
+    Some(Finding::new(Kind::Degraded, &task.status.err, Some(task)))
+}
+
+/// A note about restarts without a manager is no error.
+fn has_error(task: &Task) -> bool {
+    !task.status.err.is_empty() && !task.status.err.starts_with(RESTARTED)
+}
+
+/// Returns the ability whose lack on a node explains a finding. No setting of the service is to blame then.
+pub fn lack_behind(view: &Store, service: &Service, found: &Finding) -> Option<Ability> {
+    let template = view.template(&service.id, service.template)?;
+    let mut vital = demands::vital(view, template);
+    match found.kind {
+        Kind::CannotStart | Kind::Degraded | Kind::NoNode => {}
+        // The runtime runs the health checks.
+        Kind::Starting | Kind::Unhealthy => vital.retain(|it| *it == Ability::Runtime),
+        _ => return None,
+    }
+
+    let lack_of = |node: &Node| Some(demands::first_lack(node, &vital)?.0);
+    if let Some(node) = found.task.and_then(|id| view.task(&id)?.node) {
+        return lack_of(view.node(&node)?);
+    }
+    if found.kind != Kind::NoNode {
+        return None;
+    }
+    let pipeline = Pipeline::new(view, template);
+    pipeline.common_lack(view.nodes())?;
+    let table = Table::new(view);
+    let mut rows = table.rows.iter();
+    let row = rows.find(|row| matches!(pipeline.check(view, row, 0), Some(Filter::Abilities)))?;
+    lack_of(row.node)
+}
+
 /// Returns the failure of a scheduled job's previous run, until the current one has completed.
 fn last_run(view: &Store, service: &Service) -> Option<Finding> {
     let current = service.job?.iteration;
@@ -145,7 +195,7 @@ fn last_run(view: &Store, service: &Service) -> Option<Finding> {
         .filter(|_| !after::is_complete(view, service))
 }
 
-/// Returns a running task that could not start again on its node, because that lacks something.
+/// Returns a running task whose successor could not start on its node, because that lacks something.
 fn last_start(view: &Store, service: &Service) -> Option<Finding> {
     let needs = demands::needs(view, view.template(&service.id, service.template)?);
     if needs.is_empty() {
@@ -162,7 +212,9 @@ fn last_start(view: &Store, service: &Service) -> Option<Finding> {
         tasks.find(|it| it.service == service.id && it.status.state == TaskState::Running)?;
 
     let (node, ability) = (node_name(view, &node), ability.name());
-    let reason = format!("a task could not start again on {node}, which lacks {ability}: {why}");
+    let reason = format!(
+        "if a task had to start again on {node}, it could not, because that node lacks {ability}: {why}"
+    );
     Some(Finding::new(Kind::Degraded, &reason, Some(task)))
 }
 
@@ -273,7 +325,7 @@ impl Slot<'_> {
             return failure.map(Finding::of_failure);
         };
         let (state, error) = (task.status.state, &*task.status.err);
-        if !error.is_empty() && !error.starts_with(RESTARTED) {
+        if has_error(task) {
             let kind = match state {
                 _ if error.starts_with(after::WAITS) => Kind::Waiting,
                 TaskState::New | TaskState::Pending
@@ -282,6 +334,7 @@ impl Slot<'_> {
                     return Some(found);
                 }
                 TaskState::New | TaskState::Pending => Kind::NoNode,
+                TaskState::Running if error.starts_with(UNHEALTHY) => Kind::Unhealthy,
                 TaskState::Running => Kind::Degraded,
                 _ => Kind::CannotStart,
             };

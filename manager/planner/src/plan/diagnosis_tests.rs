@@ -7,7 +7,7 @@ use wsw_api::id::ServiceId;
 use wsw_api::object::NodeState;
 use wsw_api::problem::Kind;
 use wsw_api::spec::{Availability, RestartCondition, ServiceMode};
-use wsw_api::task::{TaskState, TaskStatus};
+use wsw_api::task::{TaskState, TaskStatus, UNHEALTHY};
 use wsw_api::time::SECOND;
 
 fn kind(world: &World, id: ServiceId) -> Option<Kind> {
@@ -106,6 +106,24 @@ fn errors_of_tasks_name_their_kind() {
             "a new version has not failed"
         );
     }
+}
+
+#[test]
+fn a_running_task_that_is_unhealthy_or_cannot_be_stopped_is_a_problem() {
+    let mut world = World::latest(1);
+    let web = world.create(spec("web", 1));
+    world.settle();
+    end(&mut world, web, TaskState::Running, UNHEALTHY);
+    assert_eq!(kind(&world, web), Some(Kind::Unhealthy));
+
+    end(&mut world, web, TaskState::Running, "it cannot be stopped");
+    world.update(web, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 0 }
+    });
+    world.plan();
+    assert_eq!(kind(&world, web), Some(Kind::Degraded));
+    world.settle();
+    assert_eq!(kind(&world, web), None);
 }
 
 #[test]

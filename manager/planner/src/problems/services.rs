@@ -34,7 +34,16 @@ fn describe(view: &Store, service: &Service, found: Finding, of_nodes: &[Problem
     let release = labels.get(STACK).and_then(|it| view.last_release(it));
     let (advice, fix) = match task.and_then(|task| blocking_volume(view, task)) {
         Some((claim, _)) if found.kind == Kind::NoVolume => volumes::remedy(view, claim),
-        _ => remedy(found.kind, service, release.is_some()),
+        _ => match diagnosis::lack_behind(view, service, &found) {
+            Some(ability) => (
+                format!(
+                    "A node lacks {}. For the cause and its fix, run this there",
+                    ability.name()
+                ),
+                "wsw doctor".to_owned(),
+            ),
+            None => remedy(found.kind, service, release.is_some()),
+        },
     };
     let mut problem = Problem {
         cause: cause(view, service, &found, task, of_nodes),
@@ -169,7 +178,7 @@ fn remedy(kind: Kind, service: &Service, is_released: bool) -> (String, String) 
         ),
         Kind::NotRunning => ("Start it again", update("--force")),
         _ => (
-            "Correct the setting that the error names",
+            "Remove the cause that the error names. If it is a setting of the service",
             update("OPTIONS"),
         ),
     };

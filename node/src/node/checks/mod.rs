@@ -37,11 +37,15 @@ fn of_parts(node: &Node) -> impl Iterator<Item = Warning> + use<> {
 }
 
 /// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first, and the
-/// network of containers is tested.
+/// network and the runtime of containers are tested.
 pub(crate) async fn warnings(node: &Node, probe: bool) -> Vec<Warning> {
     if probe {
         let proved = OptionFuture::from(node.runtime.proof().map(|proof| proof.run()));
-        tokio::join!(node.probes.run(node, false), proved);
+        tokio::join!(
+            node.probes.run(node, false),
+            proved,
+            node.runtime.check_oci()
+        );
     }
     let (kernel, paths) = (node.host.kernel_version.clone(), node.paths.clone());
     let (description, disks) = (node.description(), node.disks.clone());

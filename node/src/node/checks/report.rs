@@ -8,6 +8,7 @@ use crate::node::Node;
 use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
+use tokio::sync::watch;
 use wsw_api::gateway::shim::RouteCounts;
 use wsw_api::problem::FAILING_ROUTES;
 use wsw_worker::Worker;
@@ -85,6 +86,9 @@ async fn report_lacks(node: &Weak<Node>, worker: &Worker) {
 
 async fn report_problems(node: &Weak<Node>, worker: &Worker) {
     let mut requests = BTreeMap::new();
+    let (_none, constant) = watch::channel(None);
+    let of_runtime = node.upgrade().and_then(|node| node.runtime.oci_problems());
+    let mut of_runtime = of_runtime.unwrap_or(constant);
     loop {
         let counts = worker.gateway().counts().await;
         let routes = counts
@@ -94,13 +98,17 @@ async fn report_problems(node: &Weak<Node>, worker: &Worker) {
         let (disks, paths, receivers) = (node.disks.clone(), node.paths.clone(), of_parts(&node));
         drop(node);
         let disks = tokio::task::spawn_blocking(move || disks.check(&paths)).await;
-        let found = disks.into_iter().flatten().chain(receivers);
+        let broken = of_runtime.borrow_and_update().clone();
+        let found = disks.into_iter().flatten().chain(receivers).chain(broken);
         let found = found.map(|warning| warning.to_string());
         let routes = routes
             .iter()
             .map(|service| format!("{FAILING_ROUTES}{service}"));
         worker.set_problems(found.chain(routes).collect()).await;
-        tokio::time::sleep(CHECK_INTERVAL / wsw_alerts::speed()).await;
+        let pause = CHECK_INTERVAL / wsw_alerts::speed();
+        if let Ok(Err(_)) = tokio::time::timeout(pause, of_runtime.changed()).await {
+            return;
+        }
     }
 }
 

@@ -51,8 +51,8 @@ pub struct Router {
     pub(super) named: watch::Sender<u64>,
     /// Notified when the net shim has begun to carry packets.
     pub(super) carrying: Notify,
-    /// Reason why this node has no overlay networks.
-    missing: Option<String>,
+    /// Whether overlay networks had what they need when the daemon started. Only then is the worker connected.
+    is_available: bool,
 }
 
 impl Router {
@@ -92,7 +92,7 @@ impl Router {
             applied: watch::Sender::new(0),
             named: watch::Sender::new(0),
             carrying: Notify::new(),
-            missing: probe::missing(),
+            is_available: probe::missing().is_none(),
         });
         // Networks of this node have names also where overlay networks are missing.
         tokio::spawn(sync::follow(
@@ -109,8 +109,8 @@ impl Router {
     }
 
     /// Reason why this node has no overlay networks.
-    pub fn missing(&self) -> Option<&str> {
-        self.missing.as_deref()
+    pub fn missing(&self) -> Option<Warning> {
+        (!self.is_available).then(|| probe::warning(probe::missing()))
     }
 
     /// Warning for `info` while the kernel does not take the rules.

@@ -1,8 +1,9 @@
 //! Requirements of containers on the node: binaries, cgroups, AppArmor. Checked once, when the
-//! daemon starts.
+//! daemon starts; only the runtime is checked again.
 
 pub(crate) mod apparmor;
 pub(crate) mod hybrid_cgroups;
+pub(crate) mod runtime_check;
 pub mod runtime_probe;
 pub(crate) mod runtime_select;
 pub(crate) mod tools;

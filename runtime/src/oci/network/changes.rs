@@ -169,7 +169,7 @@ impl Containers {
         new: &Attachment,
         options: &InterfaceOptions,
     ) -> Result<()> {
-        if let Some(why) = self.router.missing() {
+        if let Some(why) = self.router.missing().map(|it| it.problem) {
             return Err(Error::Unsupported(format!(
                 "overlay networks: this node has none for containers: {why}"
             )));
