@@ -21,6 +21,19 @@ impl Subnet {
     /// `0.0.0.0/32`, which contains no address of a host.
     pub const UNSPECIFIED: Self = Self::v4(Ipv4Addr::UNSPECIFIED, 32);
 
+    /// Text before the `:PORT` of a port that is published within it: `127.0.0.1`, `[::]`, `10.0.0.0/8`.
+    pub fn as_host(self) -> String {
+        let bits = if self.base.is_ipv4() { 32 } else { 128 };
+        let host = match [0, bits].contains(&self.prefix) {
+            true => self.base.to_string(),
+            false => self.to_string(),
+        };
+        match self.base.is_ipv4() {
+            true => host,
+            false => format!("[{host}]"),
+        }
+    }
+
     /// The IPv4 range that contains the address. A prefix above 32 counts as 32.
     pub const fn v4(address: Ipv4Addr, prefix: u8) -> Self {
         let (prefix, mask) = match u32::MAX.checked_shr(prefix as u32) {

@@ -23,9 +23,10 @@ pub fn session(root: &Matches) -> Result<Session, Error> {
             "conflicting options: cannot specify both --host and --context",
         ));
     }
-    let (host, tls) = match context(root) {
+    let named = context(root);
+    let (host, tls) = match &named {
         Some(name) => {
-            let found = context::find(&name)?;
+            let found = context::find(name)?;
             (found.host, found.tls)
         }
         None => {
@@ -47,6 +48,7 @@ pub fn session(root: &Matches) -> Result<Session, Error> {
     Ok(Session {
         client: Rc::new(Client::new(host.clone(), tls.as_ref())?),
         host,
+        context: named.unwrap_or_else(|| context::DEFAULT.to_owned()),
     })
 }
 
@@ -54,7 +56,11 @@ pub fn session(root: &Matches) -> Result<Session, Error> {
 pub fn unused() -> Result<Session, Error> {
     let host = "unix:///dev/null".to_owned();
     let client = Rc::new(Client::new(host.clone(), None)?);
-    Ok(Session { client, host })
+    Ok(Session {
+        client,
+        host,
+        context: context::DEFAULT.to_owned(),
+    })
 }
 
 fn variable(name: &str) -> Option<String> {

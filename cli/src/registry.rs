@@ -33,18 +33,22 @@ pub async fn network_id(session: &Session, name: &str) -> Result<String, Error> 
 }
 
 /// Pins the image to its digest and records its platforms. Returns a warning if the daemon cannot
-/// find the image.
+/// find the image. Without a login in `headers`, the daemon uses the stored one of the existing `service`.
 pub async fn pin_image(
     session: &Session,
     task: &mut TaskSpec,
+    service: Option<&str>,
     headers: &[(&'static str, String)],
 ) -> Result<Option<String>, Error> {
     let image = task.container().image().to_owned();
     let path = format!("/distribution/{}/json", escape_path(&image));
-    let found: Distribution = match session.client.get_with(&path, &[], headers).await {
+    let query = Vec::from_iter(service.map(|id| ("wsw-service", id.to_owned())));
+    let found: Distribution = match session.client.get_with(&path, &query, headers).await {
         Ok(found) => found,
         Err(error @ (Error::Connect(_) | Error::Silent(_))) => return Err(error),
-        Err(error) => return Ok(Some(format!("{}{error}\n", not_accessible(&image)))),
+        // The command goes on, so the cause must not read like its failure.
+        Err(Error::Daemon { message, .. }) => return Ok(Some(not_accessible(&image, &message))),
+        Err(error) => return Ok(Some(not_accessible(&image, &error.to_string()))),
     };
     let digest = found.descriptor().digest();
     if !image.contains('@') && !digest.is_empty() {
@@ -68,10 +72,11 @@ fn platform(platform: &OciPlatform) -> Option<Platform> {
     })
 }
 
-fn not_accessible(image: &str) -> String {
+fn not_accessible(image: &str, cause: &str) -> String {
     format!(
         "image {image} could not be accessed on a registry to record\nits digest. Each node will access {image} independently,\n\
-         possibly leading to different nodes running different\nversions of the image.\n"
+         possibly leading to different nodes running different\nversions of the image.\n\
+         The digest is unknown because: {cause}\n"
     )
 }
 

@@ -14,6 +14,8 @@ pub struct Session {
     pub client: Rc<Client>,
     /// Address of the daemon with its scheme.
     pub host: String,
+    /// Name of the context that has selected the daemon.
+    pub context: String,
 }
 
 impl Session {

@@ -293,7 +293,8 @@ mod strict {
         };
         let warned = create("without", &[]);
         assert!(
-            warned.err.contains("could not be accessed on a registry"),
+            warned.err.contains("could not be accessed on a registry")
+                && !warned.err.contains("Error response"),
             "{warned}"
         );
         let task = node.wait_task("without", "rejected");
@@ -310,6 +311,14 @@ mod strict {
             spec.contains("@sha256:") && !spec.contains("wendy"),
             "{spec}"
         );
+        // An update finds the digest with the service's stored login.
+        registry.artifact("private/sum", "2", &guest("sum"));
+        let newer = format!("{host}/private/sum:2");
+        let updated = node.line(&format!("service update -d --image {newer} with"));
+        assert!(updated.code == 0 && updated.err.is_empty(), "{updated}");
+        let spec = node.wsw(&["service", "inspect", "with"]).ok();
+        assert!(spec.contains(&format!("{newer}@sha256:")), "{spec}");
+
         // After `logout` the helper has no credentials, and the registry rejects access.
         client.run(&node, "", &["logout", &host]).ok();
         let gone = create("later", &["--with-registry-auth"]);

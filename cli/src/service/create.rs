@@ -28,7 +28,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let warning = if matches.on("no-resolve-image") {
         None
     } else {
-        registry::pin_image(&session, spec.task.get_or_insert_default(), &headers).await?
+        registry::pin_image(&session, spec.task.get_or_insert_default(), None, &headers).await?
     };
     let answer: Created = session
         .client

@@ -1,6 +1,9 @@
 //! `service ls`.
 
-use wsw_engine_types::{network::Port, service::Service};
+use wsw_engine_types::{
+    network::Port,
+    service::{Service, ServiceSpec},
+};
 
 use crate::{
     Session,
@@ -9,6 +12,7 @@ use crate::{
     errors::Error,
     format::{self, natural, reference, table},
     output, settings,
+    spec::port_addresses,
     template::Val,
 };
 
@@ -91,7 +95,10 @@ fn row(service: &Service, has_problem: bool) -> Val {
                     service.spec().task().container().image(),
                 )),
             ),
-            ("Ports", Val::from(ports(service.endpoint().ports()))),
+            (
+                "Ports",
+                Val::from(ports(service.spec(), service.endpoint().ports())),
+            ),
         ]
         .into_iter()
         .chain(has_problem.then(|| ("Problem", Val::from(service.problem().kind())))),
@@ -122,8 +129,8 @@ fn replicas(service: &Service, mode: &str) -> String {
 }
 
 /// Consecutively published ports.
-#[derive(Default)]
 struct PortRange<'a> {
+    host: String,
     published: (u32, u32),
     target: (u32, u32),
     protocol: &'a str,
@@ -139,7 +146,8 @@ impl PortRange<'_> {
             }
         };
         format!(
-            "*:{}->{}/{}",
+            "{}:{}->{}/{}",
+            self.host,
             range(self.published),
             range(self.target),
             self.protocol
@@ -148,15 +156,21 @@ impl PortRange<'_> {
 }
 
 /// Formats ingress ports; consecutive ones become a range: `*:80-81->80-81/tcp`.
-fn ports(ports: &[Port]) -> String {
-    let mut ports: Vec<&Port> = ports.iter().collect();
-    ports.sort_by_key(|port| (port.protocol(), port.published()));
+fn ports(spec: &ServiceSpec, ports: &[Port]) -> String {
+    let mut open: Vec<(String, &Port)> = Vec::new();
+    for port in ports.iter().filter(|port| port.mode() == "ingress") {
+        let hosts = port_addresses::hosts(spec, port).unwrap_or_else(|| vec!["*".to_owned()]);
+        open.extend(hosts.into_iter().map(|host| (host, port)));
+    }
+    open.sort_by_key(|(host, port)| (host.clone(), port.protocol().to_owned(), port.published()));
+
     let mut runs: Vec<PortRange<'_>> = Vec::new();
-    for port in ports.into_iter().filter(|port| port.mode() == "ingress") {
+    for (host, port) in open {
         let (published, target, protocol) = (port.published(), port.target(), port.protocol());
         let follows = runs.last().is_some_and(|run| {
             let is_range = run.target.1 != run.target.0;
-            run.protocol == protocol
+            run.host == host
+                && run.protocol == protocol
                 && published.wrapping_sub(run.published.1) <= 1
                 && target.wrapping_sub(run.target.1) <= 1
                 && !(is_range && target <= run.target.1)
@@ -164,6 +178,7 @@ fn ports(ports: &[Port]) -> String {
         match runs.last_mut() {
             Some(run) if follows => (run.published.1, run.target.1) = (published, target),
             _ => runs.push(PortRange {
+                host,
                 published: (published, published),
                 target: (target, target),
                 protocol,
@@ -193,7 +208,22 @@ mod unit {
     }
 
     #[test]
+    fn ports_show_the_addresses_that_they_are_limited_to() {
+        let port = |published: u64, target: u64| json!({"Protocol": "tcp", "PublishedPort": published, "TargetPort": target, "PublishMode": "ingress"});
+        let spec = ServiceSpec::decode(json!({
+            "Labels": {"wsw.publish.81": "127.0.0.1,::1", "wsw.publish.90": "10.0.0.0/8"},
+            "EndpointSpec": {"Ports": [port(80, 80), port(81, 81), port(0, 90)]},
+        }));
+        let open: Vec<Port> = Vec::decode(json!([port(80, 80), port(81, 81), port(30_000, 90)]));
+        assert_eq!(
+            ports(&spec, &open),
+            "*:80->80/tcp, 10.0.0.0/8:30000->90/tcp, 127.0.0.1:81->81/tcp, [::1]:81->81/tcp"
+        );
+    }
+
+    #[test]
     fn groups_consecutive_ports() {
+        let ports = |open: &Vec<Port>| ports(&ServiceSpec::default(), open);
         let port = |published: u64, target: u64, mode: &str| json!({"Protocol": "tcp", "PublishedPort": published, "TargetPort": target, "PublishMode": mode});
         assert_eq!(
             ports(&Vec::decode(json!([port(8080, 80, "ingress")]))),
@@ -215,6 +245,6 @@ mod unit {
             ]))),
             "*:80-81->80/tcp, *:85->80/tcp"
         );
-        assert_eq!(ports(&[]), "");
+        assert_eq!(ports(&Vec::new()), "");
     }
 }

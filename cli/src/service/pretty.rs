@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 
 use wsw_engine_types::{
     Driver, Map,
-    network::{Attachment, Port},
+    network::Attachment,
     service::{Mode, Service, UpdateConfig, UpdateStatus},
     task::{ContainerSpec, HealthConfig, Placement, Resources, Ulimit},
 };
 
 use crate::format::{time, units};
+use crate::spec::port_addresses;
 
 const NANO: f64 = 1e9;
 
@@ -54,7 +55,7 @@ pub fn describe(service: &Service, networks: &BTreeMap<String, String>) -> Strin
     resources(&mut out, task.resources.as_ref());
     attachments(&mut out, task.networks(), networks);
     out += &format!("\nEndpoint Mode:\t{}", spec.endpoint().mode());
-    ports(&mut out, service.endpoint().ports());
+    ports(&mut out, service);
     health(&mut out, container.healthcheck.as_ref());
     out + "\n"
 }
@@ -269,7 +270,8 @@ fn attachments(out: &mut String, attachments: &[Attachment], names: &BTreeMap<St
     *out += " ";
 }
 
-fn ports(out: &mut String, ports: &[Port]) {
+fn ports(out: &mut String, service: &Service) {
+    let ports = service.endpoint().ports();
     if ports.is_empty() {
         return;
     }
@@ -282,6 +284,9 @@ fn ports(out: &mut String, ports: &[Port]) {
             port.target(),
             port.mode()
         );
+        if let Some(hosts) = port_addresses::hosts(service.spec(), port) {
+            *out += &format!("\n  Addresses = {}", hosts.join(", "));
+        }
     }
     *out += " ";
 }

@@ -61,7 +61,9 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
             };
             service.spec["TaskTemplate"]["ContainerSpec"]["Image"] = json!(image);
             if !matches.on("no-resolve-image") {
-                warning = pin_image(&session, &mut service.spec["TaskTemplate"], &headers).await?;
+                let id = service.current.id().to_owned();
+                warning =
+                    pin_image(&session, &mut service.spec["TaskTemplate"], &id, &headers).await?;
             }
         }
     }
@@ -87,13 +89,14 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
 async fn pin_image(
     session: &Session,
     task: &mut Value,
+    service: &str,
     headers: &[(&'static str, String)],
 ) -> Result<Option<String>, Error> {
     let mut pinned = TaskSpec {
         placement: None,
         ..TaskSpec::decode(task.clone())
     };
-    let warning = registry::pin_image(session, &mut pinned, headers).await?;
+    let warning = registry::pin_image(session, &mut pinned, Some(service), headers).await?;
     task["ContainerSpec"]["Image"] = pinned.container().image().into();
     if let Some(platforms) = &pinned.placement().platforms {
         task["Placement"]["Platforms"] = part(platforms);

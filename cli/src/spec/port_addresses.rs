@@ -8,8 +8,8 @@ use std::{
     net::IpAddr,
 };
 
-use wsw_api::labels::PUBLISH;
-use wsw_engine_types::{Map, network::Port};
+use wsw_api::{labels::PUBLISH, shim::Ranges, subnet::Subnet};
+use wsw_engine_types::{Map, network::Port, service::ServiceSpec};
 
 /// A published port, and the address that was named for it.
 #[derive(Debug, Clone, PartialEq)]
@@ -31,6 +31,19 @@ pub fn label(port: &Port) -> String {
         0 => format!("{PUBLISH}{}", port.target()),
         published => format!("{PUBLISH}{published}"),
     }
+}
+
+/// Returns the hosts on which a port of the service's endpoint is published; none for all addresses.
+pub fn hosts(spec: &ServiceSpec, port: &Port) -> Option<Vec<String>> {
+    let number = |it: &Port| (it.published(), it.protocol() == "udp");
+    let mut given = spec.endpoint().ports().iter();
+    let name = match given.any(|it| number(it) == number(port)) {
+        true => label(port),
+        false => format!("{PUBLISH}{}", port.target()),
+    };
+    let ranges = Ranges::parse(spec.labels().get(&name)?).unwrap_or_default();
+    let subnets = ranges.into_subnets().into_iter();
+    Some(subnets.map(Subnet::as_host).collect())
 }
 
 /// Returns the ports. One that was named with several addresses is there once.

@@ -200,7 +200,7 @@ impl Deployment<'_> {
         let name = spec.name().to_owned();
         output::line(&format!("Creating service {name}"))?;
         if self.resolve != "never" {
-            self.pin(&mut spec, headers).await?;
+            self.pin(&mut spec, None, headers).await?;
         }
         let made = self
             .session
@@ -235,7 +235,7 @@ impl Deployment<'_> {
         }
         spec.task.get_or_insert_default().force_update = before.task().force_update;
         let warning = if asks {
-            self.pin(&mut spec, headers).await?
+            self.pin(&mut spec, Some(&id), headers).await?
         } else {
             None
         };
@@ -256,10 +256,17 @@ impl Deployment<'_> {
     async fn pin(
         &self,
         spec: &mut ServiceSpec,
+        service: Option<&str>,
         headers: &[(&'static str, String)],
     ) -> Result<Option<String>, Error> {
         let image = normalize(spec.task().container().image());
         container(spec).image = Some(image);
-        registry::pin_image(self.session, spec.task.get_or_insert_default(), headers).await
+        registry::pin_image(
+            self.session,
+            spec.task.get_or_insert_default(),
+            service,
+            headers,
+        )
+        .await
     }
 }

@@ -34,7 +34,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         code: BAD_TEMPLATE,
         text: format!("template parsing error: {why}"),
     })?;
-    let mut client = part(&client_facts(None));
+    let mut client = part(&client_facts(&session, None));
     client["Plugins"] = json!([]);
     let (mut raw, errors) = match session.client.get("/info", &[]).await {
         Ok(info) => (info, Vec::new()),
@@ -58,7 +58,7 @@ async fn print(session: &Session) -> Result<(), Error> {
     let mut lines = Lines::default();
     lines.add("Client:");
     lines.add(&format!(" Version:    {}", env!("CARGO_PKG_VERSION")));
-    lines.add(" Context:    default");
+    lines.add(&format!(" Context:    {}", session.context));
     lines.add(" Debug Mode: false");
     lines.add("\nServer:");
     let info: Info = match session.client.get("/info", &[]).await {

@@ -22,7 +22,7 @@ const BAD_TEMPLATE: u8 = 64;
 const WIDTH: usize = 20;
 
 /// Describes this client; `api` is the negotiated API version.
-pub fn client_facts(api: Option<&str>) -> ClientVersion {
+pub fn client_facts(session: &Session, api: Option<&str>) -> ClientVersion {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",
@@ -34,7 +34,7 @@ pub fn client_facts(api: Option<&str>) -> ClientVersion {
         default_api_version: Some(API_VERSION.into()),
         os: Some(std::env::consts::OS.into()),
         arch: Some(architecture.into()),
-        context: Some("default".into()),
+        context: Some(session.context.clone()),
         ..ClientVersion::default()
     }
 }
@@ -55,7 +55,7 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
         .await
         .unwrap_or(API_VERSION)
         .to_owned();
-    let client = client_facts(Some(&api));
+    let client = client_facts(&session, Some(&api));
     let answer = session.client.get("/version", &[]).await;
     let (server, failed) = match answer {
         Ok(server) => (Some(with_engine(with_own_version(server))), None),

@@ -78,7 +78,7 @@ impl SwarmState {
 }
 
 /// Numbers of this node's containers and tasks by state, and of its images.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Counts {
     pub running: u64,
     pub paused: u64,

@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::object::{Node, PATH_LABEL, Service, UpdateState};
-use wsw_api::service_labels::is_stopped;
+use wsw_api::service_labels::{addresses, is_stopped};
 use wsw_api::spec::{Availability, PortConfig, Protocol, ServiceMode};
 use wsw_api::{NodeId, ServiceId, Task, TaskId, Time};
 use wsw_planner::Store;
@@ -373,7 +373,15 @@ fn service_row<'a>(
         } else {
             ""
         };
-        format!("{}:{}{protocol}", it.published, it.target)
+        let numbers = format!("{}:{}{protocol}", it.published, it.target);
+        match addresses(&service.spec, it) {
+            Some(ranges) => Vec::from_iter(
+                ranges
+                    .into_iter()
+                    .map(|range| format!("{}:{numbers}", range.as_host())),
+            ),
+            None => vec![numbers],
+        }
     };
     ServiceRow {
         number,
@@ -391,7 +399,7 @@ fn service_row<'a>(
         stack: service.spec.annotations.labels.get(STACK),
         stopped: is_stopped(&service.spec.annotations.labels),
         scheduled: next_run_by_wall_clock(store, service).is_some(),
-        ports: service.ports.iter().map(port).collect(),
+        ports: service.ports.iter().flat_map(port).collect(),
         notes,
     }
 }

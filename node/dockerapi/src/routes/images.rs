@@ -16,6 +16,7 @@ use wsw_api::reference::{Reference, repository, with_tag};
 use wsw_api::time::SECOND;
 use wsw_api::{Class, Time};
 use wsw_engine_types::image::ManifestSummary;
+use wsw_planner::Store;
 
 const FILTERS: &[&str] = &[
     "before",
@@ -26,6 +27,16 @@ const FILTERS: &[&str] = &[
     "since",
     "until",
 ];
+
+/// Keeps the images and names that belong to the stacks in a user's part of the state.
+pub(super) fn keep_owned(images: &mut Vec<Image>, seen: &Store) {
+    let is_owned = |name: &str| seen.owner(&Name::of_image(name)).is_some();
+    images.retain_mut(|image| {
+        image.tags.retain(|it| is_owned(it));
+        image.repo_digests.retain(|it| is_owned(it));
+        !image.tags.is_empty()
+    });
+}
 
 /// `GET /images/json`: newest first.
 pub async fn list(call: Call) -> Answer {
@@ -52,16 +63,7 @@ pub async fn list(call: Call) -> Answer {
     );
     let mut images = call.backend.images().await?;
     if call.restricted().is_some() {
-        let seen = call.view().await?;
-        images.retain_mut(|image| {
-            image
-                .tags
-                .retain(|tag| seen.owner(&Name::of_image(tag)).is_some());
-            image
-                .repo_digests
-                .retain(|it| seen.owner(&Name::of_image(it)).is_some());
-            !image.tags.is_empty()
-        });
+        keep_owned(&mut images, &call.view().await?);
     }
     images.sort_by_key(|found| (std::cmp::Reverse(found.created), found.digest.clone()));
     let wanted = |found: &Image| {

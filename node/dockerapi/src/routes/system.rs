@@ -1,13 +1,15 @@
 //! `/_ping`, `/version`, `/info`.
 
+use crate::backend::Counts;
 use crate::call::{self, Call};
 use crate::convert::system;
-use crate::error::Answer;
+use crate::error::{Answer, ApiError};
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, PRAGMA};
 use http::{HeaderName, HeaderValue, StatusCode};
 use wsw_api::problem::Warning;
 use wsw_engine_types::system::Info;
+use wsw_planner::Store;
 
 /// `/_ping`: first request of the CLI. Describes the daemon in headers and must not be cached.
 pub async fn ping(call: Call) -> Answer {
@@ -55,7 +57,7 @@ pub async fn info(call: Call) -> Answer {
     }
     let info = system::info(
         &local,
-        call.backend.counts(),
+        counts(&call, store.as_ref()).await?,
         store.as_ref(),
         trouble.as_deref(),
     );
@@ -66,4 +68,29 @@ pub async fn info(call: Call) -> Answer {
         bridge_ip6tables: bridged,
         ..info
     })
+}
+
+/// Counts what the client's lists of containers and images have. `seen` is its part of the state.
+async fn counts(call: &Call, seen: Option<&Store>) -> Result<Counts, ApiError> {
+    if call.restricted().is_none() {
+        return Ok(call.backend.counts());
+    }
+    let mut counts = Counts::default();
+    let Some(seen) = seen else {
+        return Ok(counts);
+    };
+
+    let mut images = call.backend.images().await?;
+    super::images::keep_owned(&mut images, seen);
+    counts.images = images.len() as u64;
+
+    let tasks = call.backend.tasks();
+    for task in tasks.iter().filter(|it| seen.task(&it.id).is_some()) {
+        match (task.is_running(), task.paused) {
+            (true, true) => counts.paused += 1,
+            (true, false) => counts.running += 1,
+            (false, _) => counts.stopped += 1,
+        }
+    }
+    Ok(counts)
 }

@@ -193,13 +193,24 @@ pub async fn save_all(call: Call) -> Answer {
 
 /// `GET /distribution/{name}/json`: returns the digest to which the CLI pins a service's image.
 pub async fn distribution(call: Call) -> Answer {
-    super::ownership::check_image(&call, auth(&call.headers, &call.name)?).await?;
-    call::ok(&image::distribution(
-        &call
-            .backend
-            .image_look(&call.name, auth(&call.headers, &call.name)?)
-            .await?,
-    ))
+    let login = match auth(&call.headers, &call.name)? {
+        Some(given) => Some(given),
+        None => stored_login(&call).await?,
+    };
+    super::ownership::check_image(&call, login.clone()).await?;
+    let found = call.backend.image_look(&call.name, login).await?;
+    call::ok(&image::distribution(&found))
+}
+
+/// Returns the login of the service that `wsw-service` names, which has to be one of the client's. The login
+/// stays bound to its registry or repositories, as in a pull for that service.
+async fn stored_login(call: &Call) -> Result<Option<RegistryAuth>, ApiError> {
+    let Some(name) = call.query.get("wsw-service") else {
+        return Ok(None);
+    };
+    let service = crate::resolve::service(&call.view().await?, name)?;
+    let whole = call.backend.view().await?;
+    Ok(whole.registry_auth(&service.id).and_then(|it| it.current))
 }
 
 /// `POST /auth`: the body has the same content as `X-Registry-Auth`.

@@ -78,6 +78,19 @@ fn a_user_runs_a_local_webassembly_file() {
     let update = "service update --update-monitor 200ms shop_app --image";
     ana.wsw(&format!("{update} {second}")).ok();
     assert_ne!(node.wait_running("shop_app", 1), task);
+
+    // `info` names the context, and counts what the user's lists have.
+    node.line("stack grant blog").ok();
+    let eve = node.user("eve --role deploy --stack blog");
+    let (own, other) = (ana.wsw("info").ok(), eve.wsw("info").ok());
+    assert!(
+        own.contains("Running: 1\n") && !own.contains("Context:    default"),
+        "{own}"
+    );
+    assert!(
+        other.contains("Containers: 0\n") && other.contains("Images: 0\n"),
+        "{other}"
+    );
 }
 
 #[test]
