@@ -2,7 +2,7 @@
 //! loops and a broken runtime. Requires root.
 
 use crate::harness::containers::{INFINITE, contained, infinite, node_with_image, wait_gone};
-use crate::harness::{Node, Root, Setup, SmallDisk, guest, require, stays, until};
+use crate::harness::{Node, Root, Setup, SmallDisk, guest, require, stays, until, until_value};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -283,6 +283,12 @@ mod long {
         node.line("service create --name kept --replicas 2 eon01/infinite")
             .ok();
         let before = node.running("kept");
+        let announces = |is_broken: bool| {
+            let shown = || node.line("node inspect self").ok();
+            until_value("the lack of a runtime to change", shown, |it| {
+                it.contains("wsw.lacks.runtime") == is_broken
+            });
+        };
         // The runtime's output goes to the shim, which reports the exit status.
         for (name, text, expected) in [
             (
@@ -296,6 +302,9 @@ mod long {
                 "runc did not terminate successfully",
             ),
         ] {
+            // A node that lacks its runtime gets no task.
+            program(directory.path(), "runc", works);
+            announces(false);
             program(directory.path(), "runc", text);
             node.line(&format!(
                 "service create -d --restart-condition none --name {name} {INFINITE}"
@@ -305,6 +314,12 @@ mod long {
             assert!(
                 error_of(&task).contains(expected) && code(&task) == Some(128),
                 "{name}: {task}"
+            );
+            announces(true);
+            let why = node.line(&format!("service why {name}")).to_string();
+            assert!(
+                why.contains("wsw doctor") && !why.contains("service update"),
+                "{why}"
             );
         }
         assert_eq!(node.running("kept"), before);
@@ -316,6 +331,7 @@ mod long {
         // Containers whose removal failed are removed once the runtime works again.
         node.wsw(&["service", "rm", "loud", "killed", "kept"]).ok();
         program(directory.path(), "runc", works);
+        announces(false);
         node.wsw(&["service", "create", "--name", "again", "eon01/infinite"])
             .ok();
         node.wsw(&["service", "rm", "again"]).ok();
