@@ -239,7 +239,7 @@ pub(super) async fn build(
         link.finish(Some((client, progress, &registries))).await
     };
     Some(match exchange.await {
-        Ok(Ok(digest)) => fetch(node, other.id, &digest, &platform, &build.options.names).await,
+        Ok(Ok(digest)) => fetch(node, other.id, &digest, &platform, build).await,
         Ok(Err(error)) | Err(error @ Error::Cancelled) => Err(error),
         Err(error) => Err(Error::Failed(format!(
             "the build on node {host} broke off: {error}"
@@ -252,7 +252,7 @@ async fn fetch(
     from: NodeId,
     digest: &str,
     platform: &Platform,
-    names: &[String],
+    build: &Build,
 ) -> Result<BuiltImage, Error> {
     if !reference::is_digest(digest) {
         return Err(lost("the other node has named no image"));
@@ -263,13 +263,17 @@ async fn fetch(
     if !wsw_images::fits(&image.platform, platform) {
         return Err(lost("the other node has built for another platform"));
     }
+    let names = &build.options.names;
     for name in names {
         images.tag(&digest, name).await.map_err(failed)?;
     }
+    let stack = (build.options.rules.as_ref()).map(|it| it.images.owner());
+    let marked = images.mark_built(&digest, names, stack).await;
+    marked.map_err(failed)?;
     Ok(BuiltImage {
         image: digest,
         config: image.config_digest,
-        names: names.to_vec(),
+        names: names.clone(),
     })
 }
 
