@@ -101,7 +101,7 @@ impl Images {
             let is_saved = self.put_image(&digest, &to).await?;
             // A restore would give the name to any entry that it finds in the directory.
             let is_by_digest = is_saved && reference.digest.is_some();
-            if is_by_digest && !self.may_have(&reference.name, &digest).await {
+            if is_by_digest && !self.may_have(&reference, &digest).await {
                 return Ok(None);
             }
             has_any |= is_saved;

@@ -34,7 +34,7 @@ impl Images {
             (reference.digest.as_ref()).ok_or_else(|| Error::NoSuchImage(name.to_owned()))?;
         if let Some(peers) = self.peers()
             && let Some(volumes) = at_peers(&*peers, digest).await
-            && is_vouched_for(&*peers, &reference.name, digest).await
+            && is_vouched_for(&*peers, &reference, digest).await
         {
             return Ok(volumes);
         }

@@ -232,7 +232,8 @@ impl Images {
             return index.named(&parsed);
         };
         let is_open = index.is_open_to(&index.content(name).ok()?, &parsed.name);
-        is_open.then_some((digest, Time::default()))
+        // The latest answer wins, and a node of version 0.4.0 may answer for another image with that tag.
+        is_open.then_some((digest, Time(u64::MAX)))
     }
 
     /// Lists all images in the order of their digests.

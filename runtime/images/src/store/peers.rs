@@ -243,7 +243,7 @@ impl Images {
         };
         // For the chosen image: an index can list any.
         if let Some(by_digest) = reference.filter(|_| named.is_none())
-            && !is_vouched_for(peers, &by_digest.name, &digest).await
+            && !is_vouched_for(peers, by_digest, &digest).await
         {
             return Ok(None);
         }

@@ -41,13 +41,13 @@ impl Images {
             || self.peers().is_some_and(|peers| peers.guards_images())
     }
 
-    /// True if this node or another one says that a repository may have the image with this digest.
-    pub(super) async fn may_have(&self, repository: &str, digest: &str) -> bool {
-        if !self.guards_images() || self.snapshot().is_open_to(digest, repository) {
+    /// True if this node or another one says that a reference may stand for the image with this digest.
+    pub(super) async fn may_have(&self, reference: &Reference, digest: &str) -> bool {
+        if !self.guards_images() || self.snapshot().is_open_to(digest, &reference.name) {
             return true;
         }
         match self.peers() {
-            Some(peers) => is_vouched_for(&*peers, repository, digest).await,
+            Some(peers) => is_vouched_for(&*peers, reference, digest).await,
             None => false,
         }
     }
@@ -109,12 +109,15 @@ async fn is_proven(session: &Session, want: &BlobSpec, sources: &[Source]) -> bo
     }
 }
 
-/// True if the image with this digest may be taken from other nodes for a repository.
-pub(super) async fn is_vouched_for(peers: &dyn Peers, repository: &str, digest: &str) -> bool {
-    if !peers.guards_images() || is_official(repository) {
+/// True if the image with this digest may be taken from other nodes for a reference, whose own digest may be that
+/// of a platform index.
+pub(super) async fn is_vouched_for(peers: &dyn Peers, reference: &Reference, digest: &str) -> bool {
+    if !peers.guards_images() || is_official(&reference.name) {
         return true;
     }
-    // A node of version 0.4.0 answers for the tag `latest`.
-    let named = peers.named(&format!("{repository}@{digest}")).await;
-    named.is_some_and(|it| it.digest == digest)
+    // A node of version 0.4.0 ignores the digest, and answers with what the tag means there.
+    let named = peers
+        .named(&format!("{}@{digest}", reference.tagged()))
+        .await;
+    named.is_some_and(|it| it.digest == digest || Some(&it.digest) == reference.digest.as_ref())
 }

@@ -20,7 +20,18 @@ const LOGIN: Option<&str> = Some("eyJ1c2VybmFtZSI6InUiLCJwYXNzd29yZCI6InAifQ==")
 const SERVICE: ServiceId = ServiceId::from_bytes([1; 16]);
 
 /// A swarm with grants, and its other node.
-struct Swarm(Store);
+struct Swarm {
+    other: Store,
+    /// That node has version 0.4.0.
+    is_old: bool,
+}
+
+impl Swarm {
+    fn with(other: Store) -> Arc<Self> {
+        let is_old = false;
+        Arc::new(Self { other, is_old })
+    }
+}
 
 #[async_trait]
 impl Peers for Swarm {
@@ -30,7 +41,7 @@ impl Peers for Swarm {
         offset: u64,
         _avoid: &BTreeSet<String>,
     ) -> io::Result<Option<PeerBlob>> {
-        let found = self.0.blob_from(digest, offset).await;
+        let found = self.other.blob_from(digest, offset).await;
         Ok(found.map(|(bytes, size)| PeerBlob {
             size,
             from: "there".into(),
@@ -39,8 +50,12 @@ impl Peers for Swarm {
     }
 
     async fn named(&self, name: &str) -> Option<PeerName> {
+        let name = match name.split_once('@') {
+            Some((tagged, _)) if self.is_old => tagged,
+            _ => name,
+        };
         Some(PeerName {
-            digest: self.0.images.named(name)?.0,
+            digest: self.other.images.named(name)?.0,
             ..PeerName::default()
         })
     }
@@ -65,7 +80,7 @@ impl Peers for Swarm {
 /// Returns a node of a swarm with grants.
 fn guarded(other: Store) -> Store {
     let store = Store::new();
-    store.images.set_peers(Some(Arc::new(Swarm(other))));
+    store.images.set_peers(Some(Swarm::with(other)));
     store
 }
 
@@ -237,6 +252,19 @@ async fn other_nodes_give_an_image_only_for_its_repository() {
 }
 
 #[tokio::test]
+async fn a_node_of_the_last_release_vouches_by_the_tag() {
+    // No registry listens there.
+    let (other, name) = (Store::new(), "127.0.0.1:1/app:1");
+    other.load(artifact(name, &module("m"))).await.unwrap();
+    let digest = other.images.find(name).unwrap().digest;
+    let (here, is_old) = (Store::new(), true);
+    (here.images).set_peers(Some(Arc::new(Swarm { other, is_old })));
+    let foreign = format!("127.0.0.1:1/other:1@{digest}");
+    ensure(&here, &foreign).await.unwrap_err();
+    ensure(&here, &format!("{name}@{digest}")).await.unwrap();
+}
+
+#[tokio::test]
 async fn an_unpacked_layer_goes_to_images_whose_blob_has_its_content() {
     let (store, files) = (Store::new(), tar(&[("secret", b"private")]));
     let (diff_id, own) = (digest_of(&files), tar(&[("own", b"")]));
@@ -298,7 +326,7 @@ async fn a_pin_ends_with_its_service() {
     store.images.release_pins(None).await.unwrap();
     assert_eq!(pinned(), [true, true], "no manager has answered");
 
-    store.images.set_peers(Some(Arc::new(Swarm(Store::new()))));
+    store.images.set_peers(Some(Swarm::with(Store::new())));
     store.images.release_pins(None).await.unwrap();
     assert_eq!(pinned(), [true, false]);
 
