@@ -50,7 +50,7 @@ const LAST_LINES: usize = 40;
 pub(super) async fn all(
     session: &Session,
     matches: &Matches,
-    stack: &mut Stack,
+    (project, stack): (&str, &mut Stack),
     is_unattended: bool,
 ) -> Result<(), Error> {
     if stack.builds.is_empty() && stack.never_pulled.is_empty() {
@@ -60,6 +60,7 @@ pub(super) async fn all(
     let builder = Builder {
         session,
         matches,
+        project,
         is_unattended,
         platforms: platforms(&session.client.get::<Vec<Node>>("/nodes", &[]).await?),
         display: RefCell::new(Display::new(false)),
@@ -195,6 +196,8 @@ fn platforms(nodes: &[Node]) -> Vec<String> {
 struct Builder<'a> {
     session: &'a Session,
     matches: &'a Matches,
+    /// The daemon refuses to build into a name that another stack has taken from it.
+    project: &'a str,
     /// The whole output goes to a log.
     is_unattended: bool,
     platforms: Vec<String>,
@@ -262,6 +265,7 @@ impl Builder<'_> {
     async fn start(&self, build: &Build) -> Result<(Response<Incoming>, u64), Error> {
         let mut query = build.query.clone();
         query.extend(build.images.iter().map(|image| ("t", image.clone())));
+        query.push(("wswstack", self.project.to_owned()));
         if !build.contexts.is_empty() {
             query.push(("wswimages", json!(build.contexts).to_string()));
         }

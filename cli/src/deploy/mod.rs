@@ -122,7 +122,13 @@ async fn deploy(
     output::line(&format!("Project {} ({})", project.name, files.join(", ")))?;
     release::warn(&stack.warnings);
     own_images::rename(&session, &project.name, &mut stack).await?;
-    build::all(&session, &matches, &mut stack, source.is_some()).await?;
+    build::all(
+        &session,
+        &matches,
+        (&project.name, &mut stack),
+        source.is_some(),
+    )
+    .await?;
     for service in stack.request.services.iter_mut().flatten() {
         service.pull = Some(service.pull() || matches.on("pull"));
         let image = service.spec().task().container().image();

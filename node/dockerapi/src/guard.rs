@@ -67,6 +67,7 @@ pub async fn admit(call: &mut Call, (pattern, rule): (&str, Rule)) -> Result<(),
     }
     match (whole, rule.scope.recorded(&call.name)) {
         (Some(whole), Some(name)) if matches!(rule.scope, Scope::AnyVolume | Scope::AnyStore) => {
+            ownership::check_meant(call, None, [name.clone()])?;
             ownership::take(call, &whole, name).await
         }
         _ => Ok(()),

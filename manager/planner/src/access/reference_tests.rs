@@ -1,9 +1,11 @@
 //! A name that a user has written first catches nothing of others.
 
+use super::check_reference;
 use super::tests::{create, grant, service, world};
 use crate::fixture::{World, attachments, network_spec, payload_ref, payload_spec, spec};
 use crate::store::places::secret_name;
 use std::sync::Arc;
+use wsw_api::access::Name;
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
@@ -144,4 +146,26 @@ fn an_alias_does_not_answer_for_a_later_service() {
     world.create(first);
     let why = refusal(&mut world, create(later));
     assert!(why.contains("has this DNS name"), "{why}");
+}
+
+#[test]
+fn a_pattern_and_a_longer_stack_meet_the_names_that_were_taken_first() {
+    let mut world = world();
+    let taken = ["volume:pay_rows-1", "volume:shop_db", "image:shop-eu-web"];
+    grant(&mut world, "shop", &taken.map(|it| ("own", it)));
+    let is_meant = |world: &World, stack: Option<&str>, name: &str| {
+        check_reference(&world.store, stack, &Name::parse(name).unwrap()).is_ok()
+    };
+    for (stack, name, is_allowed) in [
+        (Some("pay"), "volume:pay_rows-*", false),
+        (None, "volume:*", false),
+        (Some("pay"), "volume:pay_logs-*", true),
+        (None, "volume:shop_d*", true),
+        (Some("shop-eu"), "image:shop-eu-web", false),
+        (None, "image:shop-eu-web", true),
+    ] {
+        assert_eq!(is_meant(&world, stack, name), is_allowed, "{name}");
+    }
+    world.create(service("shop-eu", "db"));
+    assert!(!is_meant(&world, None, "image:shop-eu-web"));
 }

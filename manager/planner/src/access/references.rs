@@ -8,20 +8,39 @@
 use super::asks::Asks;
 use crate::Store;
 use std::collections::BTreeSet;
-use wsw_api::access::{Grant, Kind, Name, command, stack_of};
+use wsw_api::access::{Grant, Kind, Name, command, nearest_stack, stack_of};
 use wsw_api::error::{Error, Result};
 use wsw_api::labels::Labels;
 use wsw_api::payload::PayloadKind;
+use wsw_api::reference::is_hex;
 use wsw_api::spec::ServiceSpec;
 
+/// Length of the name of an anonymous volume.
+const ANONYMOUS_DIGITS: usize = 64;
+
 /// Refuses an administrator's reference to an object of a stack with grants, unless its name says whose it is.
-/// `stack` is that of the referring service.
-pub(crate) fn check_reference(view: &Store, stack: Option<&str>, name: &Name) -> Result<()> {
+/// `stack` is that of the referring service or project. A pattern refers to all names that it covers.
+pub fn check_reference(view: &Store, stack: Option<&str>, name: &Name) -> Result<()> {
+    check_one(view, stack, name)?;
+    if !name.is_pattern() {
+        return Ok(());
+    }
+    // A source that begins with a placeholder covers anonymous volumes, but never gives such a name.
+    let is_anonymous = |it: &Name| it.name.len() == ANONYMOUS_DIGITS && is_hex(&it.name);
+    (view.owners().keys())
+        .filter(|it| name.covers(it) && !is_anonymous(it))
+        .try_for_each(|it| check_one(view, stack, it))
+}
+
+fn check_one(view: &Store, stack: Option<&str>, name: &Name) -> Result<()> {
     let Some(owner) = view.other_owner(stack, name) else {
         return Ok(());
     };
-    // Only an administrator gives a stack such names without its prefix.
-    let is_plain = name.has_prefix(owner) || name.needs_prefix();
+    let is_plain = match name.has_prefix(owner) {
+        true => nearest_stack(name, view.stacks()) == Some(owner),
+        // Only an administrator gives a stack such a name.
+        false => name.needs_prefix(),
+    };
     let looks_own = stack.is_some_and(|stack| name.has_prefix(stack));
     // A pattern would also confirm names that the administrator has never seen.
     let share = Grant::Share(name.clone());

@@ -135,7 +135,11 @@ pub async fn restore(call: Call) -> Answer {
         repository: repository(&call, &store)?,
         snapshot: snapshot(&call, &store).await?,
     };
-    super::ownership::take(&call, &store, Name::new(Kind::Volume, name)).await?;
+    let target = Name::new(Kind::Volume, name);
+    if name != call.name {
+        super::ownership::check_meant(&call, None, [target.clone()])?;
+    }
+    super::ownership::take(&call, &store, target).await?;
     call.write(write).await?;
     call::empty()
 }

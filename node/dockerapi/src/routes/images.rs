@@ -240,6 +240,7 @@ pub async fn tag(call: Call) -> Answer {
         Reference::parse_new(&name).map_err(wsw_api::Error::from)?;
         super::ownership::take(&call, &call.backend.view().await?, Name::of_image(&name)).await?;
     }
+    super::ownership::check_meant(&call, None, [Name::of_image(&name)])?;
     call.backend.image_tag(&call.name, &name).await?;
     Ok(StatusCode::CREATED.into_response())
 }

@@ -241,6 +241,22 @@ pub async fn write_service(
     Ok(call.write(write).await?)
 }
 
+/// Keeps what an administrator writes or mounts from a name that the users of a stack have taken first. `stack` is
+/// the project that the request is for. The names of users are checked by their grants.
+pub fn check_meant(
+    call: &Call,
+    stack: Option<&str>,
+    names: impl IntoIterator<Item = Name>,
+) -> Result<(), Error> {
+    let state = call.backend.local_state();
+    match state.filter(|_| call.restricted().is_none()) {
+        Some(state) => {
+            (names.into_iter()).try_for_each(|it| access::check_reference(&state, stack, &it))
+        }
+        None => Ok(()),
+    }
+}
+
 /// Records a volume, store or image for the stack that a request means. An administrator means the stack that
 /// the name begins with, and may use any name.
 pub async fn take(call: &Call, whole: &Store, name: Name) -> Result<(), ApiError> {

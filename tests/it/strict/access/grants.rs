@@ -247,6 +247,7 @@ fn names_belong_to_one_stack(kind: Kind) {
     let mount = team.create("shop_two", "--mount src=old,dst=/data");
     refused(ana.wsw(&mount), "--own volume:old");
     team.line("stack grant shop --own volume:old").ok();
+    refused(team.line("volume create old"), "belongs to stack shop");
     ana.wsw(&mount).ok();
 }
 
