@@ -147,8 +147,13 @@ pub trait Executor: Send + Sync + 'static {
     async fn create_files(&self, _container: TaskRequest) -> Result<()> {
         Ok(())
     }
-    /// Files of an exited task whose controller was [removed](Controller::remove) without them.
-    async fn ended_files(&self, _task: TaskId) -> Result<Arc<ContainerFiles>> {
+    /// Files of an exited task whose controller was [removed](Controller::remove) without them. The paths of
+    /// a service's task are opened as if they were granted.
+    async fn ended_files(
+        &self,
+        _task: TaskId,
+        _is_of_service: bool,
+    ) -> Result<Arc<ContainerFiles>> {
         Err(Error::Unsupported(NO_FILES.into()))
     }
     /// Removes the files that an exited task left.

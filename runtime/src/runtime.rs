@@ -534,8 +534,8 @@ impl Executor for Runtime {
         self.wasm.set_dialer(Some(dialer));
     }
 
-    async fn ended_files(&self, task: TaskId) -> Result<Arc<ContainerFiles>> {
-        self.with_files()?.ended_files(task).await
+    async fn ended_files(&self, task: TaskId, is_of_service: bool) -> Result<Arc<ContainerFiles>> {
+        self.with_files()?.ended_files(task, is_of_service).await
     }
 
     async fn discard(&self, task: TaskId) -> Result<()> {

@@ -164,7 +164,13 @@ impl Set {
                 if is_moved {
                     known.addresses = task.addresses;
                 }
-                if is_moved || task.desired > known.desired || task.offline != known.offline {
+                let is_guarded = task.has_grants && !known.has_grants;
+                if is_moved
+                    || is_guarded
+                    || task.desired > known.desired
+                    || task.offline != known.offline
+                {
+                    known.has_grants |= task.has_grants;
                     known.offline = task.offline;
                     known.desired = known.desired.max(task.desired);
                     change.changed.push(id);

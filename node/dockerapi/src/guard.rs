@@ -120,6 +120,11 @@ async fn check_scope(
             if rule.role > Some(Role::View) {
                 access::check_task(whole, &task)?;
             }
+            match pattern {
+                "/containers/{}/restart" => access::check_restart(whole, &task)?,
+                "/containers/{}/archive" => access::check_copy(whole, &task)?,
+                _ => {}
+            }
             if pattern == "/containers/{}/exec" {
                 let service = whole.service(&task.service);
                 let stack = service.and_then(|it| stack_of(&it.spec.annotations.labels));

@@ -237,15 +237,7 @@ fn make(
     let mounts = spec.mounts().as_deref().unwrap_or_default();
     let process = spec.process().as_ref();
     let user = process.and_then(|process| exited_files::user(process.user()));
-    exited_files::note(
-        &writable,
-        &image.digest,
-        mounts,
-        user,
-        &bundle,
-        donated,
-        request.has_grants,
-    )?;
+    exited_files::note(&writable, &image.digest, mounts, user, &bundle, donated)?;
     let router_address = overlay.addresses().next().map(IpAddr::V4);
     let record = Record {
         address,

@@ -69,15 +69,7 @@ fn build(
     if has_plain_root(request, image, &listed) {
         rootfs::make_directories(&writable)?;
         let bundle = oci.bundles.path(request.task);
-        exited_files::note(
-            &writable,
-            &image.digest,
-            &[],
-            None,
-            &bundle,
-            Vec::new(),
-            request.has_grants,
-        )?;
+        exited_files::note(&writable, &image.digest, &[], None, &bundle, Vec::new())?;
         return if is_temporary {
             Ok(())
         } else {
@@ -131,15 +123,7 @@ fn build(
     let user = users::find(&root, user, &container.groups).unwrap_or_default();
     let user = exited_files::user(&entries::user(&user));
     let donated = mounts::to_donate(request.task, &listed);
-    exited_files::note(
-        &writable,
-        &image.digest,
-        &found,
-        user,
-        &bundle,
-        donated,
-        request.has_grants,
-    )?;
+    exited_files::note(&writable, &image.digest, &found, user, &bundle, donated)?;
     if !has_volumes && !is_temporary {
         exited_files::sync_note(&writable)?;
     }

@@ -52,9 +52,6 @@ struct Note {
     /// Binds and volumes, which other containers can have too (`--volumes-from`).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     mounts: Vec<Mount>,
-    /// Its stack has grants.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    has_grants: bool,
 }
 
 /// Volume or directory of the node that was mounted into the container.
@@ -68,7 +65,8 @@ struct Bind {
     subpath: String,
     #[serde(skip)]
     non_recursive: bool,
-    /// The source is a path of the node that a stack with grants may use.
+    /// The source is a path of the node that a service mounts. Its stack may have got grants and users since the
+    /// task began.
     #[serde(skip)]
     is_granted: bool,
 }
@@ -133,7 +131,6 @@ pub(super) fn note(
     user: Option<(u32, u32)>,
     bundle: &Path,
     donated: Vec<Mount>,
-    has_grants: bool,
 ) -> Result<()> {
     // Files generated for containers (`/etc/hosts`) are removed with their bundles.
     let generated = bundle.parent().unwrap_or(bundle);
@@ -154,7 +151,6 @@ pub(super) fn note(
         user,
         binds,
         mounts: donated,
-        has_grants,
     };
     // A new file may be empty after a failure of the machine; the one of an earlier run is on disk.
     if read(writable).as_ref() == Some(&note) {
@@ -205,7 +201,7 @@ pub(super) fn no_note(writable: &Path) -> Error {
 }
 
 /// Returns everything to mount for a copy, each after the mounts above it.
-fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
+fn binds(note: &Note, volumes: &Volumes, is_of_service: bool) -> Result<Vec<Bind>> {
     let recorded = note
         .binds
         .iter()
@@ -218,7 +214,7 @@ fn binds(note: &Note, volumes: &Volumes) -> Result<Vec<Bind>> {
             read_only: mount.read_only,
             subpath: mount.subpath().to_owned(),
             non_recursive: mount.bind.unwrap_or_default().non_recursive,
-            is_granted: note.has_grants,
+            is_granted: is_of_service,
         };
         if mount.kind == MountKind::Volume {
             volumes.check_not_fenced(&mount.source)?;
@@ -252,7 +248,11 @@ pub(super) fn user(user: &oci::User) -> Option<(u32, u32)> {
 
 impl Containers {
     /// Files of a container that has exited.
-    pub(crate) async fn ended_files(&self, task: TaskId) -> Result<Arc<ContainerFiles>> {
+    pub(crate) async fn ended_files(
+        &self,
+        task: TaskId,
+        is_of_service: bool,
+    ) -> Result<Arc<ContainerFiles>> {
         let _permit = self.exited_roots.lock_root(task).await;
         if let Some((_, inside)) = self.exited_roots.of(task) {
             return Ok(inside);
@@ -262,7 +262,7 @@ impl Containers {
         let volumes = self.volumes.clone();
         let note = files::blocking(move || {
             let note = read(&directory).ok_or_else(|| no_note(&directory))?;
-            let binds = binds(&note, &volumes)?;
+            let binds = binds(&note, &volumes, is_of_service)?;
             Ok::<_, Error>(Note { binds, ..note })
         });
         let note = note.await??;
@@ -380,7 +380,6 @@ mod tests {
                 Some((1, 2)),
                 Path::new("/b/1"),
                 donated,
-                false,
             )
             .unwrap();
             std::fs::metadata(dir.path().join(NOTE)).unwrap().ino()

@@ -155,7 +155,8 @@ impl Container {
                 {
                     return Err(error);
                 }
-                Ok(worker.executor.ended_files(self.id).await?)
+                let is_of_service = true;
+                Ok(worker.executor.ended_files(self.id, is_of_service).await?)
             }
         }
     }

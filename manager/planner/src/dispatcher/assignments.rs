@@ -95,6 +95,7 @@ struct SentTask {
     template: u64,
     addresses: Vec<NetworkAddress>,
     offline: Offline,
+    has_grants: bool,
 }
 
 impl AssignmentSet {
@@ -305,7 +306,9 @@ impl AssignmentSet {
             addresses.clone_from(&known.addresses);
         }
         let offline = view.offline(&task.service);
+        let has_grants = view.guarded_stack(&task.service).is_some();
         let news = SentTask {
+            has_grants,
             offline,
             desired: task.desired,
             service: task.service,
@@ -346,7 +349,7 @@ impl AssignmentSet {
             has_run: task.status.state >= TaskState::Running
                 && crate::volumes::has_claims(view, task),
             blocks_metadata: view.blocks_metadata(&task.service),
-            has_grants: view.guarded_stack(&task.service).is_some(),
+            has_grants,
         });
     }
 

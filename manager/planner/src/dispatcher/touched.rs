@@ -51,6 +51,10 @@ impl Sessions {
                 self.tables.service(view, &service.id);
                 self.tables.networks.service(view, &service.id);
                 self.follow_offline(view, &service.id);
+                // A node starts these tasks again by itself, so it has to hear of their stack's first grant.
+                if self.kept.contains_key(&service.id) {
+                    self.mark_tasks(view, &service.id);
+                }
             }
         }
         for node in &touched.nodes {
@@ -95,9 +99,12 @@ impl Sessions {
             Offline::Replace => self.kept.remove(service),
             _ => self.kept.insert(*service, offline),
         };
-        if known.unwrap_or_default() == offline {
-            return;
+        if known.unwrap_or_default() != offline {
+            self.mark_tasks(view, service);
         }
+    }
+
+    fn mark_tasks(&mut self, view: &Store, service: &ServiceId) {
         for task in view.tasks_of_service(service) {
             if let Some(node) = task.node
                 && let Some(session) = self.live.get_mut(&node)

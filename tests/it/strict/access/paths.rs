@@ -20,6 +20,9 @@ fn a_link_in_place_of_a_granted_path_is_refused(kind: Kind) {
     let flags = format!("--mount type=bind,src={path},dst=/data --restart-condition none");
     ana.wsw(&team.create("shop_web", &flags)).ok();
     let (task, pid) = team.wait_running("shop_web", 1).pop_first().unwrap();
+    // This stack may get its first grant, and users, at any time.
+    team.line(&team.create("old_web", &flags)).ok();
+    let (old_task, old_pid) = team.wait_running("old_web", 1).pop_first().unwrap();
 
     std::fs::rename(&granted, team.directory().join("moved")).unwrap();
     std::os::unix::fs::symlink(&other, &granted).unwrap();
@@ -31,9 +34,16 @@ fn a_link_in_place_of_a_granted_path_is_refused(kind: Kind) {
     if kind == Kind::Container {
         let copy = || ana.wsw(&format!("cp shop_web.1.{task}:/data/file -"));
         assert!(copy().ok().contains("own text"));
+        let restart = ana.wsw(&format!("restart shop_web.1.{task}"));
+        refused(restart, "service restart");
         // The files of an exited container are mounted anew.
         kill_and_wait(pid.try_into().unwrap());
         team.wait_task("shop_web", "failed");
+        refused(until_value("a refusal", copy, |it| it.code != 0), refusal);
+
+        kill_and_wait(old_pid.try_into().unwrap());
+        team.wait_task("old_web", "failed");
+        let copy = || team.line(&format!("cp old_web.1.{old_task}:/data/file -"));
         refused(until_value("a refusal", copy, |it| it.code != 0), refusal);
     }
 }
