@@ -4,16 +4,20 @@
 //!   the planner begins a job ──> Awaited ── the leader adds a key ──> Derived ──> the worker hears of the job
 //! ```
 //! Owns: the decisions. The leader runs restic (`node/src/node/backup_keys.rs`).
-//! Invariant: no worker gets the password of the swarm's backups, under whichever name a secret has it.
+//! Invariant: no worker gets the password of the swarm's backups or of a former secret for them, under whichever
+//! name a secret has it.
 
+use crate::store::places::FORMER_SECRETS;
 use crate::{Store, backups};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::id::{JobId, NodeId};
-use wsw_api::payload::PayloadData;
+use wsw_api::labels::Labels;
+use wsw_api::payload::{PayloadData, PayloadKind};
 use wsw_api::spec::NodeRole;
 use wsw_api::volume::keys::{self, RepositoryKey};
+use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{Repository, STATE_REPOSITORY, SwarmBackups, VolumeClaim};
 
 /// Backup or restore of one volume that waits for the leader.
@@ -56,25 +60,52 @@ pub fn awaited(view: &Store) -> BTreeMap<JobId, Vec<Awaited<'_>>> {
     jobs
 }
 
-/// Returns the name of the swarm's secret if this node must not get its password.
-fn withheld_secret<'a>(view: &'a Store, node: &NodeId) -> Option<&'a str> {
+fn former_secrets(view: &Store) -> impl Iterator<Item = &str> {
+    let label = (view.cluster()).and_then(|it| it.spec.annotations.labels.get(FORMER_SECRETS));
+    label.into_iter().flat_map(|names| names.split(','))
+}
+
+/// Keeps the names of the secrets that have saved the state in the swarm's new labels, as long as they exist.
+/// The backups stay when the swarm gets another repository, or none.
+pub(crate) fn note_former_secrets(view: &Store, labels: &mut Labels) {
+    let (old, new) = (view.backup_settings(), BackupSettings::read(&[&*labels]));
+    let is_left = (old.to, old.secret) != (new.to, new.secret);
+    let saves = view.swarm_backups().map(|it| &it.saves);
+    let has_saved = saves.is_some_and(|it| it.last.is_some() || it.running.is_some());
+    let names: BTreeSet<&str> = former_secrets(view)
+        .chain(old.secret.filter(|_| is_left && has_saved))
+        .filter(|name| view.payload_by_name(PayloadKind::Secret, name).is_some())
+        .collect();
+    labels.remove(FORMER_SECRETS);
+    if !names.is_empty() {
+        labels.insert(FORMER_SECRETS.into(), Vec::from_iter(names).join(","));
+    }
+}
+
+/// Returns the names of the secrets whose passwords this node must not get.
+fn withheld_secrets<'a>(view: &'a Store, node: &NodeId) -> Vec<&'a str> {
     let is_manager = (view.node(node)).is_some_and(|it| it.spec.role == NodeRole::Manager);
-    (view.backup_settings().secret).filter(|_| !is_manager && view.knows(Feature::RepositoryKeys))
+    if is_manager || !view.knows(Feature::RepositoryKeys) {
+        return Vec::new();
+    }
+    let current = view.backup_settings().secret;
+    former_secrets(view).chain(current).collect()
 }
 
 /// State in which a job of this node begins. A volume with a password of its own waits too, because the volumes of
 /// one task have to begin together.
 pub(crate) fn at_beginning(view: &Store, node: &NodeId) -> RepositoryKey {
-    match withheld_secret(view, node) {
-        Some(_) => RepositoryKey::Awaited,
-        None => RepositoryKey::Secret,
+    match withheld_secrets(view, node).is_empty() {
+        true => RepositoryKey::Secret,
+        false => RepositoryKey::Awaited,
     }
 }
 
 /// True if a node must not get the password of this repository.
 pub fn is_withheld(view: &Store, node: &NodeId, repository: &Repository) -> bool {
     let password = |name: &str| keys::password(backups::credentials_of(view, name).ok()?);
-    withheld_secret(view, node).is_some_and(|name| password(name) == password(&repository.secret))
+    let own = password(&repository.secret);
+    (withheld_secrets(view, node).into_iter()).any(|name| password(name) == own)
 }
 
 /// Returns the derived key of a repository.

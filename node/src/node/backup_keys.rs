@@ -4,17 +4,20 @@
 //! Never: decides which node gets which key (`wsw_planner::backup_keys`).
 
 use super::swarm_backups::restic;
+use super::{Node, volume_backups};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Mutex, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::control::Write;
+use wsw_api::feature::{Feature, announced};
 use wsw_api::id::JobId;
-use wsw_api::volume::cut;
+use wsw_api::payload::PayloadData;
+use wsw_api::volume::{cut, keys};
 use wsw_manager::Manager;
-use wsw_planner::Store;
 use wsw_planner::backup_keys::{self, Awaited};
+use wsw_planner::{Store, backups};
 
 /// Interval of checks for jobs that wait.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -22,6 +25,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_PREPARED: usize = 4;
 
 struct Leader {
+    node: Weak<Node>,
     manager: Manager,
     turns: Semaphore,
     /// Held while the state gets its key.
@@ -29,9 +33,10 @@ struct Leader {
 }
 
 /// Prepares the jobs that wait, whenever this manager leads. Runs until it is dropped.
-pub(super) async fn keep(manager: Manager) {
+pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
     let mut applied = manager.applied();
     let leader = Arc::new(Leader {
+        node,
         manager,
         turns: Semaphore::new(MAX_PREPARED),
         state: Mutex::new(()),
@@ -84,7 +89,29 @@ impl Leader {
             restic.open().await?;
         }
         let key = backup_keys::derived(view, volume.repository)?;
-        restic.add_key(&key).await
+        restic.add_key(&key).await?;
+        self.check_shared(view, volume, &key).await
+    }
+
+    /// Checks that a worker of 0.4.0 finds the prepared repository. It would otherwise create one that only its key
+    /// opens. Later versions refuse that themselves.
+    async fn check_shared(
+        &self,
+        view: &Store,
+        volume: Awaited<'_>,
+        key: &PayloadData,
+    ) -> Result<(), String> {
+        let level = view.node(&volume.node).map(|it| announced(&it.description));
+        if volume.is_restore || level >= Some(Feature::RepositoryKeys.level()) {
+            return Ok(());
+        }
+        let node = self.node.upgrade().ok_or("the daemon is stopping")?;
+        let secret = keys::with_key(backups::secret(view, volume.repository)?, key)?;
+        let url = volume.repository.url.clone();
+        let listed = Box::pin(volume_backups::snapshots(&node, volume.node, url, secret)).await;
+        listed.map(drop).map_err(|why| {
+            format!("the worker does not find the leader's repository; a place that they do not share needs another password; {why}")
+        })
     }
 
     async fn add_state_key(&self) -> Result<(), String> {

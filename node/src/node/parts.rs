@@ -277,7 +277,7 @@ impl Node {
                         Box::pin(wsw_manager::job_calls::move_addresses(manager.clone())),
                         wsw_alerts::keep(manager.clone()),
                         Box::pin(super::delivery::keep(node.clone(), manager.clone())),
-                        super::backup_keys::keep(manager.clone()),
+                        super::backup_keys::keep(node.clone(), manager.clone()),
                         swarm_backups::keep(node, manager),
                     );
                     Ok(())

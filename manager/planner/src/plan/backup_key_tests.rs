@@ -80,6 +80,22 @@ fn a_worker_gets_a_derived_key_in_place_of_the_swarms_password_under_any_name() 
 }
 
 #[test]
+fn the_password_stays_withheld_when_the_swarm_has_no_repository_any_more() {
+    let mut world = saved();
+    // The second update does not name the former secret either.
+    for _ in 0..2 {
+        let mut cluster = (**world.store.cluster().unwrap()).clone();
+        cluster.spec.annotations.labels.clear();
+        backup_keys::note_former_secrets(&world.store, &mut cluster.spec.annotations.labels);
+        world.apply(vec![Change::PutCluster(Box::new(cluster))]);
+        world.settle();
+    }
+    restore(&mut world, 2);
+    hand_over(&mut world, None);
+    assert_eq!(sent(&world, 2), derived());
+}
+
+#[test]
 fn a_job_fails_if_the_leader_cannot_add_its_key() {
     let mut world = saved();
     back_up(&mut world, "keys");

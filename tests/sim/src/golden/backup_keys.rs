@@ -27,7 +27,7 @@ pub fn all() -> Vec<Form> {
     let writes = vec![
         Write::HandOverVolumeJob {
             id: JobId::from_bytes([0x3b; 16]),
-            failures: [("data".into(), "full".into())].into(),
+            failures: [("Data".into(), "full".into())].into(),
         },
         Write::SetStateKey {
             url: url.into(),
