@@ -58,8 +58,7 @@ fn only_standalone_containers_run_without_the_limits_of_missing_controllers() {
             .to_string()
             .contains("No memory limit support")
     );
-    let limits =
-        "-m 64m --memory-reservation 32m --cpus 0.5 --cpu-shares 5 --cpuset-cpus 0 --pids-limit 9";
+    let limits = "-m 64m --memory-reservation 32m --cpu-quota 50000 --cpu-shares 5 --cpuset-cpus 0 --pids-limit 9";
     for line in [
         format!("run -d --name box --network none {limits} {INFINITE}"),
         format!("update {limits} box"),
@@ -69,6 +68,13 @@ fn only_standalone_containers_run_without_the_limits_of_missing_controllers() {
             .matches("discarded")
             .count();
         assert_eq!((done.code, warnings), (0, 6), "{done}");
+    }
+    for line in [
+        format!("create --cpus 0.5 {INFINITE}"),
+        "update --cpus 0.5 box".into(),
+    ] {
+        let refusal = node.line(&line).failed();
+        assert!(refusal.contains("NanoCPUs can not be set"), "{refusal}");
     }
     node.line("stats --no-stream box").ok();
     let limits = "--limit-memory 64m --limit-cpu 0.5 --limit-pids 9 --network host";
