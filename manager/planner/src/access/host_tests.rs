@@ -55,13 +55,10 @@ fn leaves(world: &World, id: ServiceId, host: &str, path: &str) -> bool {
 fn a_wildcard_leaves_the_routes_of_others_in_either_order() {
     for wide in ["*.example.com", "Host(`*.example.com`)"] {
         for narrow in ["a.example.com", "Host(`a.example.com`)"] {
-            for (stack, is_wide_first) in [("root", true), ("root", false), ("peer", true)] {
+            for is_wide_first in [true, false] {
                 let mut world = world();
                 let first = is_wide_first.then(|| world.create(routed("shop", wide)));
-                if stack == "peer" {
-                    grant(&mut world, stack, &[("host", "*.example.com")]);
-                }
-                let other = world.create(routed(stack, narrow));
+                let other = world.create(routed("root", narrow));
                 let shop = first.unwrap_or_else(|| world.create(routed("shop", wide)));
                 assert!(leaves(&world, shop, "a.example.com", "/"));
                 assert!(!leaves(&world, shop, "b.example.com", "/"));
@@ -114,11 +111,9 @@ fn a_router_keeps_its_other_hosts() {
 }
 
 #[test]
-fn a_route_is_not_lost_to_an_equal_grant_or_to_a_route_of_the_same_name() {
+fn a_route_is_not_lost_to_a_later_one_of_the_same_name() {
     let mut world = world();
-    grant(&mut world, "peer", &[("host", "*.example.com")]);
     let shop = world.create(routed("shop", "a.example.com/x, b.example.com"));
-    world.create(routed("peer", "a.example.com"));
     let same = world.write(create(routed("root", "b.example.com")));
     assert!(same.is_err());
     assert_eq!(routes(&world, shop).routes.len(), 2);

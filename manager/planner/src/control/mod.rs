@@ -98,14 +98,8 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
             root,
         } => {
             let tokens = (worker_token.as_deref(), manager_token.as_deref());
-            cluster::update(
-                view,
-                *version,
-                spec,
-                tokens,
-                (unlock_key.as_ref(), *rotate_unlock_key),
-                root,
-            )
+            let unlock = (unlock_key.as_ref(), *rotate_unlock_key);
+            cluster::update(view, *version, spec, tokens, unlock, root)
         }
         Write::CreateNetwork { spec } => network::create(view, spec, mint),
         Write::RemoveNetwork { id } => network::remove(view, id),
