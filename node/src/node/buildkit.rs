@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
+use wsw_api::access::Name;
 use wsw_api::event::Action;
 use wsw_api::id::UserId;
 use wsw_api::registry::RegistryAuth;
@@ -13,6 +14,7 @@ use wsw_builder::Options;
 use wsw_builder::platform::Platform;
 use wsw_buildkit::{BuildGuard, ImageArchive, LocalBuilder, Server, StoredImages};
 use wsw_dockerapi::backend::{Body, Buildkit, RawStream, Request, Response};
+use wsw_planner::access::check_reference;
 
 /// Platform of WebAssembly images, which every node can build.
 const WASM: &str = "wasi/wasm";
@@ -33,9 +35,8 @@ impl Node {
                 .get_or_try_init(|| self.new_build_clients(None));
             return opened.await.cloned();
         };
-        let guard = Box::new(UserGuard(Arc::downgrade(self), user));
         let (new, state) = (
-            self.new_build_clients(Some(guard)).await?,
+            self.new_build_clients(Some(user)).await?,
             self.manager()?.store(),
         );
         let mut all = self.user_builds.lock();
@@ -45,7 +46,7 @@ impl Node {
 
     async fn new_build_clients(
         self: &Arc<Self>,
-        guard: Option<Box<dyn BuildGuard>>,
+        user: Option<UserId>,
     ) -> Result<Arc<BuildClients>> {
         // Parsed, because clients know architectures by other names than the kernel.
         let own = &self.host.platform;
@@ -53,12 +54,13 @@ impl Node {
         let own = own.map_err(|error| Error::internal(error.to_string()))?;
         let runtime = self.runtime.clone();
         let host_gateway = move || runtime.bridge().map(|bridge| IpAddr::V4(bridge.gateway));
+        let guard = |user| Box::new(UserGuard(Arc::downgrade(self), user)) as Box<dyn BuildGuard>;
         let builder = LocalBuilder {
             builder: self.builder().await?,
             platforms: vec![own.to_string(), WASM.to_owned()],
             host_gateway: Box::new(host_gateway),
-            images: Box::new(NodeImages(Arc::downgrade(self))),
-            guard,
+            images: Box::new(NodeImages(Arc::downgrade(self), user)),
+            guard: user.map(guard),
         };
         Ok(Arc::new(BuildClients(Server::new(Arc::new(builder)))))
     }
@@ -78,7 +80,8 @@ impl BuildGuard for UserGuard {
     }
 }
 
-struct NodeImages(Weak<Node>);
+/// The images of a node, for a user or for the clients of its socket.
+struct NodeImages(Weak<Node>, Option<UserId>);
 
 impl NodeImages {
     fn node(&self) -> Result<Arc<Node>> {
@@ -90,6 +93,18 @@ impl NodeImages {
 
 #[async_trait]
 impl StoredImages for NodeImages {
+    fn check_names(&self, names: &[String]) -> Result<()> {
+        // Only a manager knows the owners of names.
+        let Ok(state) = self.node()?.manager().map(|manager| manager.store()) else {
+            return Ok(());
+        };
+        // Grants decide about the names of other users.
+        if (self.1).is_some_and(|id| !state.user(&id).is_some_and(|user| user.is_admin())) {
+            return Ok(());
+        }
+        (names.iter()).try_for_each(|name| check_reference(&state, None, &Name::of_image(name)))
+    }
+
     async fn push(&self, name: &str, auth: Option<RegistryAuth>) -> Result<()> {
         let node = self.node()?;
         node.runtime

@@ -38,8 +38,8 @@
 //! | stack, project, source, standalone container | only administrators name them | users name none |
 //!
 //! `dockerapi`'s `ownership::check_meant` applies `check_reference` to what an administrator builds, tags, imports or
-//! mounts on a manager. Not checked are `load`, `pull` and buildx, and the standalone containers of workers, which do
-//! not know the owners.
+//! mounts on a manager, and `node/src/node/buildkit.rs` to the builds of buildx. Not checked are `load`, `pull`, and
+//! the standalone containers of workers, which do not know the owners.
 
 use super::asks::Asks;
 use crate::Store;

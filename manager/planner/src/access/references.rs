@@ -30,6 +30,12 @@ pub fn check_reference(view: &Store, stack: Option<&str>, name: &Name) -> Result
     (view.owners().keys())
         .filter(|it| name.covers(it) && !is_anonymous(it))
         .try_for_each(|it| check_one(view, stack, it))
+        .map_err(|error| {
+            Error::conflict(format!(
+                "the placeholders of a source can give any name in {}, and {}",
+                name.name, error.message
+            ))
+        })
 }
 
 fn check_one(view: &Store, stack: Option<&str>, name: &Name) -> Result<()> {

@@ -98,8 +98,13 @@ fn docker_compose_and_buildx_use_the_context() {
     require!(Root, tun());
     let team = Team::of(1, Kind::Container);
     team.furnish("blog");
-    let [ana, eve] = [("ana", "shop"), ("eve", "blog")].map(|(name, stack)| {
-        let member = team.context(&format!("user create {name} --role deploy --stack {stack}"));
+    let users = [
+        "ana --role deploy --stack shop",
+        "eve --role deploy --stack blog",
+        "boss --role admin",
+    ];
+    let [ana, eve, boss] = users.map(|user| {
+        let member = team.context(&format!("user create {user}"));
         member.import(&newest_docker());
         let plugins = [harness::buildx(), harness::docker_compose()];
         harness::link_plugins(member.directory(), &plugins);
@@ -144,6 +149,13 @@ fn docker_compose_and_buildx_use_the_context() {
     for words in ["shop-web:latest:accepted", "blog-app:latest:refused"] {
         assert!(logged.contains(words), "{logged}");
     }
+
+    // An administrator's build for a later stack does not go to the user who took its name first.
+    docker(&ana, plain, "build -t shop-eu-web web").ok();
+    team.line("stack grant shop-eu --host eu.localhost").ok();
+    let planted = docker(&boss, plain, "build -t shop-eu-web web");
+    refused(planted, "belongs to stack shop");
+
     let file = "services: {web: {image: shop-web, build: web, stop_grace_period: 0s}}";
     std::fs::write(ana.directory().join("compose.yaml"), file).unwrap();
     docker(&ana, plain, "compose -p shop build").ok();
