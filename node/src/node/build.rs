@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use wsw_api::Time;
-use wsw_api::access::ImageRules;
+use wsw_api::access::{ImageRules, Name};
 use wsw_api::event::Action;
 use wsw_api::image::Image;
 use wsw_api::reference::{Parts, Reference};
@@ -35,6 +35,7 @@ use wsw_builder::host::{
 use wsw_builder::platform::Platform;
 use wsw_builder::{Build, Builder, BuiltImage, Client, Error, ProgressSender};
 use wsw_images::{self as store, NewImage, PullRequest, WrittenDirectory};
+use wsw_planner::access::check_reference;
 use wsw_runtime::{LayerMount, Runtime};
 
 /// Keys of kept layers begin with this, so that others may keep layers, too.
@@ -77,6 +78,15 @@ fn from_store(layers: Vec<store::Layer>) -> Vec<Layer> {
 }
 
 impl Node {
+    /// Keeps an administrator's build from an image whose name a user has taken first. Only a manager knows the
+    /// owners of names.
+    pub(super) fn check_meant_image(&self, name: &str) -> wsw_api::Result<()> {
+        match self.manager() {
+            Ok(manager) => check_reference(&manager.store(), None, &Name::of_image(name)),
+            Err(_) => Ok(()),
+        }
+    }
+
     /// Removes what is left of builds that stopped with a previous daemon process.
     pub(crate) async fn clear_builds(self: Arc<Self>) {
         let directory = self.paths.data_root.join("build");
@@ -221,9 +231,14 @@ impl Host for BuildHost {
     async fn check_base(
         &self,
         name: &str,
-        rules: &ImageRules,
+        rules: Option<&ImageRules>,
         client: &Arc<dyn Client>,
     ) -> Result<(), Error> {
+        let Some(rules) = rules else {
+            let node = self.node.upgrade();
+            let node = node.ok_or_else(|| Error::Failed("the daemon is stopping".into()))?;
+            return node.check_meant_image(name).map_err(failed);
+        };
         let parts = Parts::split(name);
         let login = client.credentials(parts.domain_and_path().0);
         let checked = self.runtime.images().check_use(name, rules, login);

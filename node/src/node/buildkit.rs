@@ -5,7 +5,6 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
-use wsw_api::access::Name;
 use wsw_api::event::Action;
 use wsw_api::id::UserId;
 use wsw_api::registry::RegistryAuth;
@@ -14,7 +13,6 @@ use wsw_builder::Options;
 use wsw_builder::platform::Platform;
 use wsw_buildkit::{BuildGuard, ImageArchive, LocalBuilder, Server, StoredImages};
 use wsw_dockerapi::backend::{Body, Buildkit, RawStream, Request, Response};
-use wsw_planner::access::check_reference;
 
 /// Platform of WebAssembly images, which every node can build.
 const WASM: &str = "wasi/wasm";
@@ -94,15 +92,14 @@ impl NodeImages {
 #[async_trait]
 impl StoredImages for NodeImages {
     fn check_names(&self, names: &[String]) -> Result<()> {
-        // Only a manager knows the owners of names.
-        let Ok(state) = self.node()?.manager().map(|manager| manager.store()) else {
-            return Ok(());
-        };
-        // Grants decide about the names of other users.
-        if (self.1).is_some_and(|id| !state.user(&id).is_some_and(|user| user.is_admin())) {
+        let node = self.node()?;
+        // Grants decide about the names of the other users.
+        if let Some(id) = self.1
+            && !(node.manager()?.store().user(&id)).is_some_and(|user| user.is_admin())
+        {
             return Ok(());
         }
-        (names.iter()).try_for_each(|name| check_reference(&state, None, &Name::of_image(name)))
+        (names.iter()).try_for_each(|name| node.check_meant_image(name))
     }
 
     async fn push(&self, name: &str, auth: Option<RegistryAuth>) -> Result<()> {

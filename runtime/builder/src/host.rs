@@ -154,11 +154,12 @@ pub trait Host: Send + Sync + 'static {
         pull: bool,
         client: &Arc<dyn Client>,
     ) -> Result<BaseImage, Error>;
-    /// Refuses a base image that a stack may not use, although it may name it.
+    /// Refuses a base image that a stack may not use, although it may name it. A build without rules is an
+    /// administrator's, whose base must not have a name that a user has taken first.
     async fn check_base(
         &self,
         name: &str,
-        rules: &ImageRules,
+        rules: Option<&ImageRules>,
         client: &Arc<dyn Client>,
     ) -> Result<(), Error>;
     /// Opens the files of these layers for reading and writing. Returns the top directory with what is

@@ -6,6 +6,7 @@
 use super::containers::{find, find_named};
 use super::control::local_task;
 use super::images;
+use super::releases::data::PROJECT;
 use crate::backend::Image;
 use crate::call::{self, Call};
 use crate::convert::create::{self, Context};
@@ -52,7 +53,9 @@ pub async fn create(mut call: Call) -> Answer {
     let mounts = settings.spec.container.mounts.iter();
     let volumes = mounts.filter(|it| it.kind == MountKind::Volume);
     let volumes = volumes.map(|it| Name::new(Kind::Volume, it.source.as_str()));
-    super::ownership::check_meant(&call, None, volumes)?;
+    let project = settings.spec.container.labels.get(PROJECT);
+    let names = volumes.chain([Name::of_image(&reference)]);
+    super::ownership::check_meant(&call, project.map(String::as_str), names)?;
     let advice = image.review(&settings.spec.container)?;
     let (id, mut warnings) = call.backend.container_create(name, settings).await?;
     warnings.extend(advice);

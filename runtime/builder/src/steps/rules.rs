@@ -42,10 +42,8 @@ impl Session {
         self.refuse(&format!("the image {name}"), |rules| {
             rules.images.missing(name)
         })?;
-        match self.rules() {
-            Some(rules) => (self.host.check_base(name, &rules.images, &self.client)).await,
-            None => Ok(()),
-        }
+        let rules = self.rules().map(|rules| &rules.images);
+        self.host.check_base(name, rules, &self.client).await
     }
 
     pub(super) fn blocks_metadata(&self) -> bool {

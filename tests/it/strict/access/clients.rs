@@ -150,11 +150,16 @@ fn docker_compose_and_buildx_use_the_context() {
         assert!(logged.contains(words), "{logged}");
     }
 
-    // An administrator's build for a later stack does not go to the user who took its name first.
+    // An administrator's builds and containers for a later stack avoid the name that a user took first.
     docker(&ana, plain, "build -t shop-eu-web web").ok();
     team.line("stack grant shop-eu --host eu.localhost").ok();
-    let planted = docker(&boss, plain, "build -t shop-eu-web web");
-    refused(planted, "belongs to stack shop");
+    for (dockerfile, line) in [
+        (plain, "build -t shop-eu-web web"),
+        ("FROM shop-eu-web", "build -t shop-eu-app web"),
+        (plain, "create shop-eu-web"),
+    ] {
+        refused(docker(&boss, dockerfile, line), "belongs to stack shop");
+    }
 
     let file = "services: {web: {image: shop-web, build: web, stop_grace_period: 0s}}";
     std::fs::write(ana.directory().join("compose.yaml"), file).unwrap();
@@ -172,6 +177,9 @@ fn docker_compose_and_buildx_use_the_context() {
         );
         assert_eq!(docker(&format!("exec shop_web.1.{task} echo in")), "in\n");
     }
+    let commit = format!("commit shop_web.1.{task} debug");
+    docker(&boss, plain, &commit).ok();
+    refused(docker(&eve, "FROM debug", "build -t blog-x web"), "debug");
     let privileged = format!("exec --privileged shop_web.1.{task} true");
     refused(docker(&ana, plain, &privileged), "--privileged");
     // wsw reads what docker has imported.

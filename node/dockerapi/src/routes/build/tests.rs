@@ -30,7 +30,7 @@ impl Host for SmallHost {
     async fn check_base(
         &self,
         _name: &str,
-        _rules: &wsw_api::access::ImageRules,
+        _rules: Option<&wsw_api::access::ImageRules>,
         _client: &Arc<dyn Client>,
     ) -> Result<(), Error> {
         Ok(())

@@ -35,7 +35,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time in which a node measures volumes. The plan shows the others without a size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Label of a container with its project, as Compose sets it.
-const PROJECT: &str = "com.docker.compose.project";
+pub(crate) const PROJECT: &str = "com.docker.compose.project";
 /// The same with its service.
 const SERVICE: &str = "com.docker.compose.service";
 
