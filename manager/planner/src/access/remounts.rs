@@ -60,7 +60,7 @@ mod tests {
                 kind,
                 source: source.into(),
                 target: "/srv".into(),
-                read_only: true,
+                read_only: kind == MountKind::Bind,
                 ..Mount::default()
             });
             spec
