@@ -37,9 +37,9 @@
 //! | host of a route | `hosts`: it needs a grant, and yields to better claims (`store/routes/precedence.rs`) | the same |
 //! | stack, project, source, standalone container | only administrators name them | users name none |
 //!
-//! `dockerapi`'s `ownership::check_meant` applies `check_reference` to what an administrator builds, tags, imports or
-//! mounts on a manager, and `node/src/node/buildkit.rs` to the builds of buildx. Not checked are `load`, `pull`, and
-//! the standalone containers of workers, which do not know the owners.
+//! `dockerapi`'s `ownership::check_meant` applies `check_reference` to what an administrator builds, tags, imports,
+//! runs or mounts on a manager. `Node::check_meant_image` applies it to the names of buildx and to the bases of builds.
+//! Not checked are `load`, `pull`, image mounts, and everything on a worker, which does not know the owners.
 
 use super::asks::Asks;
 use crate::Store;
