@@ -19,6 +19,7 @@ use wsw_api::TaskId;
 use wsw_api::files::{Extract, PathStat};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::names::container_id;
+use wsw_archive::forwarded::Backslash;
 use wsw_archive::{
     ChunkWriter, CopyError, Decompressor, Owner, Packer, Renames, Root, UnpackOptions, path, unpack,
 };
@@ -188,9 +189,11 @@ impl ContainerFiles {
     }
 }
 
-/// Passes on the archive that another node has made of a path, and ends it at any other file.
+/// Passes on the archive that another node has made of a path, and ends it at any other file. `client` is the
+/// request's user agent.
 pub fn forward_archive(
     path: &str,
+    client: &str,
     body: impl AsyncRead + Send + Unpin + 'static,
 ) -> wsw_api::Result<ArchiveChunks> {
     // With `cp -L` the other node chooses the path, as the target of a link. For this one Docker's client expects the
@@ -200,10 +203,23 @@ pub fn forward_archive(
         return Err(wsw_api::Error::invalid(text));
     }
     let (path, body) = (path::absolute(path), SyncIoBridge::new(body));
+    let backslash = backslash_of(client);
     Ok(write_archive(permit()?, move |out| {
-        wsw_archive::forwarded::copy_tree(body, name_in_archive(&path), out)
+        wsw_archive::forwarded::copy_tree(body, name_in_archive(&path), backslash, out)
             .inspect_err(|error| tracing::warn!(path, %error, "a copy from another node has ended"))
     }))
+}
+
+/// Docker's client names its system, and wsw's does not run on Windows.
+fn backslash_of(client: &str) -> Backslash {
+    let is_unix = client.starts_with("wsw/")
+        || ["(linux)", "(darwin)"]
+            .iter()
+            .any(|it| client.ends_with(it));
+    match is_unix {
+        true => Backslash::Character,
+        false => Backslash::MayBeSeparator,
+    }
 }
 
 /// The root has no name of its own: its entries are `/etc`, not `//etc`.
@@ -266,10 +282,28 @@ mod tests {
     #[tokio::test]
     async fn forwards_no_archive_that_a_client_cannot_rename() {
         for path in ["..", "../", "../..", "a/../.."] {
-            assert!(forward_archive(path, tokio::io::empty()).is_err(), "{path}");
+            assert!(
+                forward_archive(path, "", tokio::io::empty()).is_err(),
+                "{path}"
+            );
         }
         for path in ["a", "../a", "/..", "/a/b/..", "../."] {
-            assert!(forward_archive(path, tokio::io::empty()).is_ok(), "{path}");
+            assert!(
+                forward_archive(path, "", tokio::io::empty()).is_ok(),
+                "{path}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_backslash_passes_only_to_a_client_on_unix() {
+        for (client, expected) in [
+            ("wsw/0.5.0", Backslash::Character),
+            ("Docker-Client/28.2.2 (linux)", Backslash::Character),
+            ("Docker-Client/28.2.2 (windows)", Backslash::MayBeSeparator),
+            ("", Backslash::MayBeSeparator),
+        ] {
+            assert_eq!(backslash_of(client), expected, "{client}");
         }
     }
 }

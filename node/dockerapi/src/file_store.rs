@@ -23,8 +23,14 @@ pub trait FileStore: Send + Sync + 'static {
     async fn path_archive(&self, _task: TaskId, _path: &str) -> Result<(PathStat, ArchiveStream)> {
         Err(Error::unimplemented(NO_FILES))
     }
-    /// Passes on the archive that another node has made of a path, and ends it at any other file.
-    fn forward_archive(&self, _path: &str, _body: ArchiveStream) -> Result<ArchiveStream> {
+    /// Passes on the archive that another node has made of a path, and ends it at any other file. `client` is the
+    /// request's user agent.
+    fn forward_archive(
+        &self,
+        _path: &str,
+        _client: &str,
+        _body: ArchiveStream,
+    ) -> Result<ArchiveStream> {
         Err(Error::unimplemented(NO_FILES))
     }
     /// Unpacks an archive into a directory.

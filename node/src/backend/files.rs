@@ -35,8 +35,13 @@ impl FileStore for DaemonBackend {
         Ok((stat, stream_of(chunks)))
     }
 
-    fn forward_archive(&self, path: &str, body: ArchiveStream) -> Result<ArchiveStream> {
-        wsw_runtime::forward_archive(path, StreamReader::new(body)).map(stream_of)
+    fn forward_archive(
+        &self,
+        path: &str,
+        client: &str,
+        body: ArchiveStream,
+    ) -> Result<ArchiveStream> {
+        wsw_runtime::forward_archive(path, client, StreamReader::new(body)).map(stream_of)
     }
 
     async fn path_extract(

@@ -20,9 +20,22 @@ const MAX_FILES: usize = 10_000_000;
 /// Stands for the client's directory, and for the requested file in it.
 const PLACE: &str = "copy";
 
+/// What a backslash in a name is to the client that unpacks an archive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Backslash {
+    Character,
+    /// As on Windows. No such name passes: `link\file` would lead through a link, also one of an earlier copy.
+    MayBeSeparator,
+}
+
 /// Copies an archive that [`Packer`](crate::Packer) has written under the name `top`. Fails at any other entry.
-pub fn copy_tree(archive: impl Read, top: &str, mut out: impl Write) -> io::Result<()> {
-    let mut tree = Tree::new(top).map_err(io::Error::other)?;
+pub fn copy_tree(
+    archive: impl Read,
+    top: &str,
+    backslash: Backslash,
+    mut out: impl Write,
+) -> io::Result<()> {
+    let mut tree = Tree::new(top, backslash).map_err(io::Error::other)?;
     let mut reader = TarReader::new(archive, u64::MAX);
     while let Some(entry) = reader.next_entry().map_err(io::Error::other)? {
         tree.add(&entry).map_err(|why| {
@@ -42,6 +55,7 @@ pub fn copy_tree(archive: impl Read, top: &str, mut out: impl Write) -> io::Resu
 /// The entries that have passed.
 struct Tree<'a> {
     top: &'a str,
+    backslash: Backslash,
     listing: Listing,
     /// Hashes of the names of regular files. A hard link names only one of these, because Docker's client would set
     /// its mode through a symbolic link.
@@ -52,11 +66,12 @@ struct Tree<'a> {
 }
 
 impl<'a> Tree<'a> {
-    fn new(top: &'a str) -> Result<Self, String> {
+    fn new(top: &'a str, backslash: Backslash) -> Result<Self, String> {
         let mut listing = Listing::of(PLACE);
         listing.add(&format!("/{PLACE}"), PLACE, Kind::Directory)?;
         Ok(Self {
             top,
+            backslash,
             listing,
             files: HashSet::new(),
             symlinks: HashSet::new(),
@@ -80,13 +95,17 @@ impl<'a> Tree<'a> {
             return Err("its target is no regular file of the archive".into());
         }
 
-        // On Windows, `link\file` is below `link`.
-        let mut backslashes = (0..name.len()).filter(|at| name[*at] == b'\\');
-        if backslashes.any(|at| self.may_be_symlink(&name[..at])) {
-            return Err("it leads through a symbolic link".into());
+        let may_be_windows = self.backslash == Backslash::MayBeSeparator;
+        if may_be_windows && name.contains(&b'\\') {
+            return Err(
+                "its backslash may separate names on this client; copy it with wsw cp".into(),
+            );
         }
         let own_name = name.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
-        if matches!(entry.kind, EntryKind::Symlink(_)) && folded(own_name).is_empty() {
+        if may_be_windows
+            && matches!(entry.kind, EntryKind::Symlink(_))
+            && folded(own_name).is_empty()
+        {
             return Err("on Windows it would replace its directory".into());
         }
 
@@ -113,20 +132,13 @@ impl<'a> Tree<'a> {
         self.files.contains(&self.hasher.hash_one(name)) && !self.is_symlink(name)
     }
 
-    /// Windows has further names for a file, which cannot be folded: `LONGNA~1` and `name::$INDEX_ALLOCATION`.
-    fn may_be_symlink(&self, name: &[u8]) -> bool {
-        let is_alias = name.iter().any(|byte| b"~:".contains(byte));
-        self.is_symlink(name) || (is_alias && !self.symlinks.is_empty())
-    }
-
     fn is_symlink(&self, name: &[u8]) -> bool {
         self.symlinks.contains(&self.hasher.hash_one(folded(name)))
     }
 
     /// Returns the directory and the last part of a name in the listing, with escapes for what is not ASCII.
     fn locate(&self, name: &[u8]) -> Result<(String, String), String> {
-        // A backslash separates names on Windows.
-        let mut parts = name.split(|byte| b"/\\".contains(byte));
+        let mut parts = name.split(|byte| *byte == b'/');
         let leads_up = parts.any(|part| part == b"..");
         let below = name
             .strip_prefix(self.top.as_bytes())
@@ -140,10 +152,10 @@ impl<'a> Tree<'a> {
 }
 
 /// Returns the same text for names that are one file on macOS or Windows: apart from case, the form of accents,
-/// the kind and number of slashes, and dots and spaces at the end of a part.
+/// the number of slashes, and dots and spaces at the end of a part.
 fn folded(name: &[u8]) -> String {
     let text = String::from_utf8_lossy(name);
-    let parts = text.split(['/', '\\']);
+    let parts = text.split('/');
     let parts = parts.map(|part| part.trim_end_matches(['.', ' ']));
     let text = Vec::from_iter(parts.filter(|part| !part.is_empty())).join("/");
     let decomposed: String = text.nfd().collect();
@@ -196,6 +208,7 @@ mod tests {
         fs::write(long.join(OsStr::from_bytes(b"a\\x2d\xff")), "").unwrap();
         fs::hard_link(long.join("file"), dir.path().join("hard")).unwrap();
         std::os::unix::fs::symlink("/etc", dir.path().join("link")).unwrap();
+        std::os::unix::fs::symlink("link", dir.path().join("...")).unwrap();
 
         let file = long.join("file");
         for (source, top) in [
@@ -206,7 +219,7 @@ mod tests {
         ] {
             let (mut packed, mut passed) = (Vec::new(), Vec::new());
             crate::local::pack(source.to_str().unwrap(), top, &mut packed).unwrap();
-            copy_tree(packed.as_slice(), top, &mut passed).unwrap();
+            copy_tree(packed.as_slice(), top, Backslash::Character, &mut passed).unwrap();
             assert!(passed == packed, "{top:?}");
         }
     }
@@ -235,7 +248,13 @@ mod tests {
             };
             header.write(&mut builder).unwrap();
         }
-        copy_tree(builder.as_slice(), top, io::sink()).is_ok()
+        copy_tree(
+            builder.as_slice(),
+            top,
+            Backslash::MayBeSeparator,
+            io::sink(),
+        )
+        .is_ok()
     }
 
     #[test]
@@ -243,7 +262,6 @@ mod tests {
         assert!(passes("a", "a/ a/d/ a/d/f a/l>../keep a/h=a/d/f"));
         assert!(passes("a", "a/ a/f a/F>f a/g a/h=a/g"));
         assert!(passes("a", "a/ a/甲 a/乙>f a/h=a/甲"));
-        assert!(passes("a", "a/ a/l>f a/\\x2ef a/b\\x2dc>f"));
         for entries in [
             "keep",
             "a keep",
@@ -260,6 +278,7 @@ mod tests {
             "a/ a/longername>../keep a/LONGER~1\\f",
             "a/ a/d/ a/d/\\>../keep a/d/f",
             "a/ a/earlier/f",
+            "a/ a/earlier\\f",
             "a/ a/h=keep/f",
             "a/ a/l>../keep a/h=a/l/f",
             "a/ a/l>/keep a/h=a/l",

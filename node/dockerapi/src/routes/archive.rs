@@ -87,7 +87,9 @@ pub fn forwarded(call: &Call, response: Response<Body>) -> Answer {
         return Ok(Response::from_parts(head, body));
     }
     let chunks = body.into_data_stream().map_err(io::Error::other).boxed();
-    let chunks = call.backend.forward_archive(&path(call)?, chunks)?;
+    let client = call.headers.get(header::USER_AGENT);
+    let client = client.and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let chunks = call.backend.forward_archive(&path(call)?, client, chunks)?;
 
     let mut answer = Response::new(Body::from_stream(chunks));
     for name in [header::CONTENT_TYPE, PATH_STAT] {
