@@ -13,7 +13,7 @@
 //! The password of the swarm's backups stays on the managers ([`crate::volume::keys`]). A node's own login for S3 is not
 //! used with a secret that has one, and a stack with grants needs such a secret (`planner`: `backups::secret`).
 //!
-//! No request takes a credential along when it is redirected to another origin.
+//! No request takes a credential along when it is redirected to another origin, and restic follows no redirect.
 //!
 //! The others cannot part from their destination, and need no [`Bound`]. A receiver of alerts or logs has its login
 //! in its address. A DNS provider's token is a secret of the user's job. A secret that a user names for a backup is

@@ -89,7 +89,15 @@ fn variable(name: &str) -> Option<String> {
 
 /// Begins a client with the proxies of this process.
 pub fn http_client() -> reqwest::Result<ClientBuilder> {
-    let own = Proxies::current();
+    client_with(Proxies::current(), variable("ALL_PROXY"))
+}
+
+/// The same with the proxies that a Go program would use as a child of this process.
+pub fn http_client_of_child() -> reqwest::Result<ClientBuilder> {
+    client_with(&Proxies::default().or_of_environment(), None)
+}
+
+fn client_with(own: &Proxies, for_all: Option<String>) -> reqwest::Result<ClientBuilder> {
     let direct = own.direct.as_deref().unwrap_or_default();
     let mut builder = Client::builder().no_proxy();
     if direct.split(',').any(|host| host.trim() == "*") {
@@ -102,10 +110,7 @@ pub fn http_client() -> reqwest::Result<ClientBuilder> {
             .as_deref()
             .map(with_known_scheme)
             .map(Proxy::https),
-        variable("ALL_PROXY")
-            .as_deref()
-            .map(with_known_scheme)
-            .map(Proxy::all),
+        for_all.as_deref().map(with_known_scheme).map(Proxy::all),
     ];
     for proxy in proxies.into_iter().flatten() {
         builder = builder.proxy(proxy?.no_proxy(direct.clone()));

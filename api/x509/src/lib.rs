@@ -15,7 +15,7 @@ mod verifier;
 
 pub use certificate::channel_binding;
 #[cfg(feature = "http")]
-pub use http::{Proxies, http_client, machine_client, retry_after};
+pub use http::{Proxies, http_client, http_client_of_child, machine_client, retry_after};
 pub use served::Served;
 pub use verifier::Verifier;
 

@@ -6,6 +6,8 @@ use crate::harness::{
 };
 use crate::strict::volume_backups::{PASSWORD, rows, set_labels};
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
@@ -55,6 +57,40 @@ fn rest_server_keeps_what_the_retention_says() {
     set_labels(&node, &[".before=echo no room >&2; exit 3"]);
     let error = back_up().failed();
     assert!(error.contains("exit code 3: no room"), "{error}");
+}
+
+#[test]
+fn a_rest_server_gets_its_login_and_cannot_redirect_restic() {
+    require!(Program("restic"), Program("rclone"));
+    let (node, address) = (Node::swarm(), format!("127.0.0.1:{}", free_tcp_port()));
+    let mut rclone = Command::new("rclone");
+    rclone.args(["serve", "restic", "--config=", "--addr", &address]);
+    rclone.args(["--user", "shop", "--pass", "a@b/c"]);
+    let _server = Follow::start(rclone.arg(node.directory().join("backups")));
+    wait_server(&address);
+    let login = "RESTIC_REST_USERNAME=shop\nRESTIC_REST_PASSWORD=a@b/c";
+    let secret = format!("RESTIC_PASSWORD={PASSWORD}\n{login}");
+    round_trip(&node, &format!("rest:http://{address}/"), &secret);
+
+    let [server, target] = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let [from, to] = [&server, &target].map(|it| it.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in server.incoming().flatten() {
+            let head = BufReader::new(&stream).lines().map_while(Result::ok);
+            head.take_while(|line| !line.is_empty()).for_each(drop);
+            let fields =
+                format!("location: http://{to}/\r\ncontent-length: 0\r\nconnection: close");
+            let _ = write!(stream, "HTTP/1.1 307 Moved\r\n{fields}\r\n\r\n");
+        }
+    });
+    let backup = format!("volume backup --to rest:http://{from}/ --secret keys orders");
+    let error = node.line(&backup).failed();
+    assert!(
+        error.contains(&format!("{from}: the server redirects")),
+        "{error}"
+    );
+    target.set_nonblocking(true).unwrap();
+    target.accept().unwrap_err();
 }
 
 /// Backs a volume up to a repository, and restores it under another name.

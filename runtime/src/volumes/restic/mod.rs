@@ -6,7 +6,9 @@
 //! files of a [`CheckedSnapshot`].
 
 mod keys;
+mod relay;
 
+use relay::Relay;
 use serde::Deserialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
@@ -82,7 +84,7 @@ impl Restic {
         let credentials =
             credentials(secret.reveal()).map_err(|why| format!("its secret: {why}"))?;
         Ok(Self {
-            url: with_login(url, &credentials).unwrap_or_else(|| url.to_owned()),
+            url: url.to_owned(),
             credentials,
         })
     }
@@ -308,6 +310,7 @@ impl Restic {
         directory: Option<&Path>,
         read: impl FnMut(&str),
     ) -> Result<(), String> {
+        let relay = Relay::start(&self.url, &self.credentials).await?;
         let mut command = Command::new("restic");
         let names = std::env::vars_os().map(|(name, _)| name);
         for name in names.filter(|name| !self.inherits(&name.to_string_lossy())) {
@@ -317,7 +320,10 @@ impl Restic {
             .arg("--no-cache")
             .args(arguments)
             .envs(&self.credentials)
-            .env("RESTIC_REPOSITORY", &self.url)
+            .env(
+                "RESTIC_REPOSITORY",
+                relay.as_ref().map_or(self.url.clone(), Relay::repository),
+            )
             .env("RESTIC_PROGRESS_FPS", "0.2")
             .current_dir(directory.unwrap_or(Path::new("/")))
             .stdin(input)
@@ -336,7 +342,9 @@ impl Restic {
         })?;
         let mut errors = VecDeque::new();
         let remember = |line: &str| {
-            let line = without_login(line, &self.url);
+            let line = relay
+                .as_ref()
+                .map_or(line.to_owned(), |it| it.with_server(line));
             // The lines of a stack trace have no space, and would displace the cause.
             errors.extend(line.contains(' ').then(|| wsw_api::volume::cut(&line)));
             errors.drain(..errors.len().saturating_sub(ERROR_LINES));
@@ -345,47 +353,13 @@ impl Restic {
             lines(child.stdout.take(), read),
             lines(child.stderr.take(), remember)
         );
-        match child.wait().await.map_err(|error| error.to_string())? {
+        let status = child.wait().await.map_err(|error| error.to_string())?;
+        errors.extend(relay.and_then(|it| it.failure()));
+        match status {
             status if status.success() => Ok(()),
             status if errors.is_empty() => Err(format!("restic has ended with {status}")),
             _ => Err(format!("restic: {}", Vec::from(errors).join(" "))),
         }
-    }
-}
-
-/// Adds the login to the URL of a REST server. Before version 0.16.1, restic reads it from there only.
-fn with_login(url: &str, credentials: &BTreeMap<String, String>) -> Option<String> {
-    let (scheme, rest) = url.strip_prefix("rest:")?.split_once("://")?;
-    let escaped = |name: &str| {
-        let escape = |byte: u8| match byte {
-            _ if byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
-            _ => format!("%{byte:02X}"),
-        };
-        Some(
-            credentials
-                .get(name)?
-                .bytes()
-                .map(escape)
-                .collect::<String>(),
-        )
-    };
-    let (user, host) = match rest.split_once('@') {
-        Some((user, host)) if !user.contains('/') => (Some(user.to_owned()), host),
-        _ => (None, rest),
-    };
-    let user = escaped("RESTIC_REST_USERNAME").or(user)?;
-    let password = escaped("RESTIC_REST_PASSWORD").unwrap_or_default();
-    Some(format!("rest:{scheme}://{user}:{password}@{host}"))
-}
-
-/// Removes the login of [`with_login`] from a message that quotes the URL.
-fn without_login(line: &str, url: &str) -> String {
-    let rest = url
-        .strip_prefix("rest:")
-        .and_then(|it| it.split_once("://"));
-    match rest.and_then(|(_, rest)| rest.split_once('@')) {
-        Some((login, _)) => line.replace(&format!("{login}@"), ""),
-        None => line.to_owned(),
     }
 }
 
@@ -422,17 +396,5 @@ mod tests {
             let restic = Restic::new(url, &PayloadData::new(secret.into())).unwrap();
             assert_eq!(restic.inherits(name), expected, "{url} {name}");
         }
-    }
-
-    #[test]
-    fn login_is_in_the_url_of_a_rest_server_and_in_no_message() {
-        let secret = b"RESTIC_PASSWORD=p\nRESTIC_REST_USERNAME=me\nRESTIC_REST_PASSWORD=a@b/c";
-        let secret = PayloadData::new(secret.to_vec());
-        let url = |url| Restic::new(url, &secret).unwrap().url;
-        let full = "rest:https://me:a%40b%2Fc@host:80/data";
-        assert_eq!(url("rest:https://host:80/data"), full);
-        assert_eq!(url("rest:https://other@host:80/data"), full);
-        assert_eq!(url("s3:https://host/data"), "s3:https://host/data");
-        assert_eq!(without_login(full, full), "rest:https://host:80/data");
     }
 }
