@@ -218,6 +218,26 @@ fn networks_with_a_range_have_ipv6() {
 }
 
 #[test]
+fn the_router_takes_no_ipv6_from_a_network_without_a_range() {
+    require_router!();
+    let links_with_ipv6 = |node: &Node| {
+        let counted = namespaces::enter(&node.router(), || {
+            let links = std::fs::read_dir("/proc/sys/net/ipv6/conf")?.flatten();
+            let switches = links.map(|link| std::fs::read(link.path().join("disable_ipv6")));
+            Ok(switches.flatten().filter(|it| it == b"0\n").count())
+        });
+        counted.unwrap()
+    };
+    let (mut node, with_range) = Node::with_ipv6();
+    node.connect(3, &with_range, host(3));
+    let before = links_with_ipv6(&node);
+    node.connect(4, &network(), host(4));
+    assert_eq!(links_with_ipv6(&node), before);
+    node.connect(5, &with_range, host(5));
+    assert_eq!(links_with_ipv6(&node), before + 1);
+}
+
+#[test]
 fn false_ipv6_sources_are_dropped() {
     require_router!();
     let (mut node, network) = Node::with_ipv6();
