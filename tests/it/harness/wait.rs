@@ -24,9 +24,11 @@ pub fn multiply_limits(factor: u32) {
     FACTOR.set(factor);
 }
 
-/// Time limit for one state in the calling thread's test.
+/// Time limit for one state in the calling thread's test. `WSW_TEST_SLOWNESS` multiplies it, for an emulated CPU.
 pub fn limit() -> Duration {
-    WAIT_TIMEOUT * FACTOR.get()
+    let slowness =
+        std::env::var("WSW_TEST_SLOWNESS").map_or(1, |it| it.parse().expect("it is a number"));
+    WAIT_TIMEOUT * FACTOR.get() * slowness
 }
 
 /// Sleeps for a quarter of the time since `start`, within the limits of a pause.
