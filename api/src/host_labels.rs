@@ -212,6 +212,11 @@ pub fn images(container: &ContainerSpec) -> Vec<String> {
     own.chain(mounts.map(|mount| mount.image)).collect()
 }
 
+/// Returns the image of a label that mounts one.
+pub fn mounted_image(name: &str, value: &str) -> Option<String> {
+    image_mount(name, value).map(|mount| mount.image)
+}
+
 /// Returns the variables that get the content of a secret. A label names the secret or its target.
 pub fn secret_env(container: &ContainerSpec) -> Result<Vec<(&str, &PayloadRef)>> {
     let mut all = Vec::new();

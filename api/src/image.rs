@@ -24,6 +24,8 @@ pub struct Image {
     /// `name@sha256:…` as registries gave it; the digest may be that of a platform index.
     #[serde(default)]
     pub repo_digests: Vec<String>,
+    #[serde(default, skip_serializing_if = "Arrival::is_direct")]
+    pub arrival: Arrival,
     /// `wasi`/`wasm` for all Wasm images, whatever their configuration contains: the exports decide
     /// what they need.
     pub platform: Platform,
@@ -89,6 +91,24 @@ pub struct Image {
     pub unserved: Vec<String>,
 }
 
+/// How an image has come to this node. A copy has `repo_digests` too, so these do not tell.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Arrival {
+    /// It was pulled if it has `repo_digests`, and otherwise built or loaded.
+    #[default]
+    Direct,
+    /// Only another node has sent it.
+    Copied,
+    /// A copy that was also built or loaded here, or restored as such an image.
+    Adopted,
+}
+
+impl Arrival {
+    const fn is_direct(&self) -> bool {
+        matches!(self, Self::Direct)
+    }
+}
+
 /// One effect of removing an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ImageRemoval {
@@ -109,6 +129,44 @@ pub struct Step {
 }
 
 impl Image {
+    /// True if this node has got the image from a registry.
+    pub fn is_pulled(&self) -> bool {
+        self.arrival == Arrival::Direct && !self.repo_digests.is_empty()
+    }
+
+    /// True if it was built or loaded on this node, so that no registry says what its tags mean.
+    pub fn is_own(&self) -> bool {
+        self.arrival != Arrival::Copied && !self.is_pulled()
+    }
+
+    /// The same, or it was copied by a manager's tag. This node asks no registry about such an image.
+    pub fn is_local(&self) -> bool {
+        self.is_own() || self.repo_digests.is_empty()
+    }
+
+    /// Returns how the same image has come, once it has come a second time.
+    pub fn arrival_with(&self, other: &Self) -> Arrival {
+        let both = [self, other];
+        if both.iter().any(|it| it.is_pulled()) {
+            Arrival::Direct
+        } else if both.iter().all(|it| it.arrival == Arrival::Copied) {
+            Arrival::Copied
+        } else if both.iter().all(|it| it.repo_digests.is_empty()) {
+            Arrival::Direct
+        } else {
+            Arrival::Adopted
+        }
+    }
+
+    pub fn descriptor(&self) -> ImageDescriptor {
+        ImageDescriptor {
+            media_type: self.manifest_media_type.clone(),
+            digest: self.digest.clone(),
+            size: self.manifest_size,
+            platforms: vec![self.platform.clone()],
+        }
+    }
+
     /// Describes the image for an error message.
     pub fn describe(&self) -> String {
         let name = self

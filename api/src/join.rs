@@ -107,6 +107,9 @@ pub enum BlobAnswer {
         /// The image is private, and has come from another repository than that of the name.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_renamed: bool,
+        /// See [`Image::is_own`](crate::image::Image::is_own).
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        is_own: bool,
     },
     /// Code of a module; only in answer to a request for code.
     Code(CodeOffer),

@@ -15,8 +15,8 @@ mod standby;
 pub mod transfer;
 
 pub use backup::{
-    Backup, BackupProgress, Backups, CANCELLED, HookTasks, Repository, STATE_REPOSITORY, Snapshot,
-    SwarmBackups, credentials, has_s3_keys, is_credential,
+    Backup, BackupProgress, Backups, CANCELLED, Hook, HookTasks, Repository, STATE_REPOSITORY,
+    Snapshot, SwarmBackups, credentials, has_s3_keys, is_credential,
 };
 pub use claim::{
     ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,

@@ -23,7 +23,7 @@ use wsw_api::code::CodeRequest;
 use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
 use wsw_api::spec::NodeRole;
 use wsw_api::{NodeId, ServiceId, Time};
-use wsw_images::{CodeAnswer, PeerBlob, PeerName, Peers};
+use wsw_images::{CodeAnswer, PeerBlob, PeerName, Peers, Silent};
 use wsw_ingress::relay::Relay;
 use wsw_net::{Connection, Error, ExpectedPeer, FrameReceiver, FrameSender, Protocol, RecvStream};
 
@@ -52,6 +52,9 @@ pub struct PeerImages {
     /// Node that is always queried for blobs.
     pub preferred: Option<NodeId>,
 }
+
+/// The image that a node has under a name, with the time at which it got the name.
+type Named = (Time, PeerName);
 
 /// A node that may have a blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -197,7 +200,7 @@ impl PeerImages {
     }
 
     /// Queries a node for the image with a name: its digest, and the time when it was tagged.
-    async fn query_name(&self, source: Source, name: &str) -> Option<(Time, PeerName)> {
+    async fn query_name(&self, source: Source, name: &str) -> Result<Option<Named>, Silent> {
         let asked = async {
             let connection = self
                 .network
@@ -216,11 +219,12 @@ impl PeerImages {
                     tagged_at,
                     provenance,
                     is_renamed,
+                    is_own,
                 } => {
                     // A manager of version 0.4.0 gives no time for a name that it has from a worker.
                     let is_of_manager = source.role == NodeRole::Manager && tagged_at.0 > 0;
                     let from = source.name();
-                    Some((
+                    Some(Some((
                         tagged_at,
                         PeerName {
                             digest,
@@ -228,26 +232,44 @@ impl PeerImages {
                             is_of_manager,
                             provenance: provenance.unwrap_or_default(),
                             is_renamed,
+                            is_own,
                         },
-                    ))
+                    )))
                 }
-                _ => None,
+                _ => Some(None),
             }
         };
-        tokio::time::timeout(QUERY_TIMEOUT, asked).await.ok()?
+        let answer = tokio::time::timeout(QUERY_TIMEOUT, asked).await;
+        answer.ok().flatten().ok_or(Silent)
     }
 
-    /// The same for several nodes. Returns the answers of those that have the name.
-    async fn query_names(&self, group: Vec<Source>, name: &str) -> Vec<(Time, PeerName)> {
-        let query = |source| -> BoxFuture<'_, Option<(Time, PeerName)>> {
-            Box::pin(self.query_name(source, name))
-        };
+    /// The same for several nodes.
+    async fn query_names(
+        &self,
+        group: Vec<Source>,
+        name: &str,
+    ) -> Vec<Result<Option<Named>, Silent>> {
+        let query = |source| -> BoxFuture<'_, _> { Box::pin(self.query_name(source, name)) };
         let queries = group.into_iter().map(query).collect::<Vec<_>>();
         futures_util::stream::iter(queries)
             .buffer_unordered(PARALLEL_NAMES)
-            .filter_map(std::future::ready)
             .collect()
             .await
+    }
+
+    /// Returns the answer of the node that has given the name last.
+    async fn query_latest(
+        &self,
+        group: Vec<Source>,
+        name: &str,
+    ) -> Result<Option<PeerName>, Silent> {
+        let answers = self.query_names(group, name).await;
+        let is_complete = answers.iter().all(Result::is_ok);
+        let found = answers.into_iter().flatten().flatten();
+        match found.max_by_key(|(time, named)| (*time, named.digest.clone())) {
+            Some((_, named)) => Ok(Some(named)),
+            None => is_complete.then_some(None).ok_or(Silent),
+        }
     }
 
     /// Queries a manager about a service.
@@ -328,25 +350,36 @@ impl Peers for PeerImages {
             managers,
             workers.into_iter().take(MAX_NAMED_WORKERS).collect(),
         ] {
-            let found = self.query_names(group, name).await;
-            let latest = found
-                .into_iter()
-                .max_by_key(|(time, named)| (*time, named.digest.clone()));
-            if let Some((_, named)) = latest {
+            if let Ok(Some(named)) = self.query_latest(group, name).await {
                 return Some(named);
             }
         }
         None
     }
 
+    async fn named_by_managers(
+        &self,
+        name: &str,
+        down: &[NodeId],
+    ) -> Result<Option<PeerName>, Silent> {
+        let mut managers = self.known();
+        managers.retain(|it| {
+            it.role == NodeRole::Manager && it.node.is_none_or(|id| !down.contains(&id))
+        });
+        match self.query_latest(managers, name).await? {
+            None if !down.is_empty() => Err(Silent),
+            latest => Ok(latest),
+        }
+    }
+
     async fn all_named(&self, name: &str) -> Vec<PeerName> {
-        let found = self.query_names(self.known(), name).await;
-        found.into_iter().map(|(_, named)| named).collect()
+        let found = self.query_names(self.known(), name).await.into_iter();
+        found.flatten().flatten().map(|(_, named)| named).collect()
     }
 
     async fn named_at(&self, node: NodeId, name: &str) -> Option<PeerName> {
         let source = self.known().into_iter().find(|it| it.node == Some(node))?;
-        Some(self.query_name(source, name).await?.1)
+        Some(self.query_name(source, name).await.ok()??.1)
     }
 
     /// Asks all managers for existing code at once, then one after the other to compile the module.

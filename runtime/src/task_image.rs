@@ -40,7 +40,7 @@ pub(crate) async fn by_name(
     let found = images.of_repository(name);
     let settled = found
         .as_ref()
-        .is_ok_and(|image| name.contains('@') || image.repo_digests.is_empty());
+        .is_ok_and(|image| name.contains('@') || image.is_local());
     if settled {
         return found;
     }

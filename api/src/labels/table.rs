@@ -159,7 +159,7 @@ labels! {
         /// Snapshots to keep. `3,7d` keeps the last 3, and the last one of each of 7 days.
         BACKUP_KEEP = "wsw.volume.backup.keep": Text("numbers of snapshots such as 3,24h,7d,4w,12m,2y"),
             default: "all";
-        /// Runs in a container of the service before each backup. The backup fails if it does.
+        /// Runs in a container of the service before each backup. The backup fails if the command does, or any part of a pipeline.
         BACKUP_BEFORE = "wsw.volume.backup.before": Text("a command for /bin/sh");
         /// Longest pause of the tasks during a backup.
         BACKUP_PAUSE = "wsw.volume.backup.pause": Text("a duration such as 500ms, or 0 for none"), default: "2s";

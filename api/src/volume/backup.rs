@@ -86,9 +86,27 @@ pub struct Backup {
     /// Tag of its snapshot. It removes only older ones with the same.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
-    /// Tasks that may run `before`. Without a list, any task that has the volume may.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub before_in: Option<Vec<HookTasks>>,
+    /// The commands of all services. Without them, any task that has the volume may run `before`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hooks: Vec<Hook>,
+}
+
+/// A shell command that runs once before a backup, in one of these tasks.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Hook {
+    pub command: String,
+    pub tasks: Vec<HookTasks>,
+}
+
+impl Backup {
+    /// Returns the commands to run first, each with the tasks that may run it, if these are limited.
+    pub fn commands(&self) -> Vec<(&str, Option<&[HookTasks]>)> {
+        let hooks = self.hooks.iter();
+        match &self.before {
+            Some(command) if self.hooks.is_empty() => vec![(command, None)],
+            _ => Vec::from_iter(hooks.map(|it| (it.command.as_str(), Some(it.tasks.as_slice())))),
+        }
+    }
 }
 
 /// Tasks in which the command before a backup may run.

@@ -156,33 +156,25 @@ impl Configured<'_> {
         view.service(&self.slot?.0).map(|it| &**it)
     }
 
-    /// Returns the command before a backup, which any service of the stack may give, with the services that have it.
-    /// The labels of a Compose volume go to each service that mounts it, also to a job that has ended. One that cannot
-    /// write the dump counts only if none can.
-    pub(crate) fn hook(&self, view: &Store) -> Option<(String, BTreeSet<ServiceId>)> {
-        let own = self.service(view)?;
+    /// Returns the settings of the volume in each service of its stack, with these first.
+    pub(crate) fn in_its_stack<'a>(
+        &'a self,
+        view: &'a Store,
+    ) -> Vec<(&'a Service, BackupSettings<'a>)> {
+        let Some(own) = self.service(view) else {
+            return Vec::new();
+        };
         let stack = stack_of(&own.spec.annotations.labels);
         let users = view.volume_users(&self.claim.name);
         let mates = (users.iter().filter_map(|id| view.service(id)))
             .filter(|it| it.id != own.id && stack_of(&it.spec.annotations.labels) == stack);
-        let mut all = mounted(view, mates);
-        all.retain(|it| it.claim.name == self.claim.name);
-        let commands = (all.iter().map(|it| (it.settings.before, it.slot)))
-            .filter_map(|(command, slot)| Some((command?, slot?.0)));
-        let own = self.settings.before.map(|command| (command, own.id));
-        let commands = Vec::from_iter(own.into_iter().chain(commands));
-        let command = commands.first()?.0;
-
-        let ids = commands.iter().filter(|it| it.0 == command).map(|it| it.1);
-        let only_reads = |id: &ServiceId| {
-            let mounts = view.service(id).into_iter();
-            let mounts = mounts.flat_map(|it| &it.spec.task.container.mounts);
-            let mut own = mounts.filter(|it| it.source == self.claim.name).peekable();
-            own.peek().is_some() && own.all(|it| it.read_only)
-        };
-        let (readers, writers): (BTreeSet<_>, BTreeSet<_>) = ids.partition(only_reads);
-        let services = if writers.is_empty() { readers } else { writers };
-        Some((command.to_owned(), services))
+        let others = mounted(view, mates).into_iter();
+        let others = others.filter(|it| it.claim.name == self.claim.name);
+        let others = others.filter_map(|it| Some((it.service(view)?, it.settings)));
+        [(own, self.settings.clone())]
+            .into_iter()
+            .chain(others)
+            .collect()
     }
 }
 

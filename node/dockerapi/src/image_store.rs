@@ -47,8 +47,8 @@ pub trait ImageStore: Send + Sync + 'static {
         reference: String,
         auth: Option<RegistryAuth>,
     ) -> Result<ProgressStream>;
-    /// Resolves a name: locally for an image that was loaded on this node, otherwise at its
-    /// registry.
+    /// Resolves a name: in the swarm for an image that was built or loaded on this node or a manager, otherwise at
+    /// its registry.
     async fn image_look(&self, lookup: &Lookup) -> Result<ImageDescriptor>;
     /// Fails if the image of a new service is a Wasm image at a registry that cannot run here. An
     /// image that cannot be checked within seconds is accepted.
@@ -60,14 +60,10 @@ pub trait ImageStore: Send + Sync + 'static {
         rules: &ImageRules,
         auth: Option<RegistryAuth>,
     ) -> Result<()>;
-    /// Refuses a service's tag under which some node has an image that the stack may not use.
-    async fn image_check_tag(
-        &self,
-        _reference: &str,
-        _rules: &ImageRules,
-        _auth: Option<RegistryAuth>,
-    ) -> Result<()> {
-        Ok(())
+    /// Describes the image that was built or loaded under a tag, on this node or else on a manager.
+    async fn image_own(&self, tag: &str) -> Option<ImageDescriptor> {
+        let here = self.image(tag).await.ok()?;
+        here.is_local().then(|| here.descriptor())
     }
     /// Returns the paths that a container image declares as volumes, without pulling it.
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {

@@ -17,10 +17,10 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::access::ImageRules;
 use wsw_api::event::Action;
-use wsw_api::reference::{Reference, familiar, name_and_digest, repository};
+use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::Platform;
-use wsw_api::{Class, Error, Result, TaskId, Time};
+use wsw_api::{Error, Result, TaskId, Time};
 use wsw_dockerapi::image_store::{
     Archive, Code, Image, ImageDescriptor, ImageRemoval, ImageStore, Lookup, ProgressStream, Prune,
     Step,
@@ -29,10 +29,6 @@ use wsw_images::{self as store, ImageUser, Images, Sink};
 
 /// Interval at which unused images are removed; each stays for an hour anyway.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
-
-/// Longest wait for a registry to resolve a name before other nodes are tried, too: without outbound
-/// access, the DNS lookup of its address alone takes a minute.
-const PEER_FALLBACK_DELAY: Duration = Duration::from_secs(5);
 
 impl DaemonBackend {
     fn store(&self) -> &Images {
@@ -279,58 +275,7 @@ impl ImageStore for DaemonBackend {
     }
 
     async fn image_look(&self, lookup: &Lookup) -> Result<ImageDescriptor> {
-        let reference = lookup.reference();
-        if let Some(list) = self.store().look_at_list(reference).await {
-            return Ok(list);
-        }
-        let here = self.store().resolve(reference).ok();
-        let local = |found: &Image| ImageDescriptor {
-            media_type: found.manifest_media_type.clone(),
-            digest: found.digest.clone(),
-            size: found.manifest_size,
-            platforms: vec![found.platform.clone()],
-        };
-        // A loaded image is at no registry, and one that is named by digest cannot have changed
-        // there.
-        if let Some(found) = here
-            .as_ref()
-            .filter(|found| found.repo_digests.is_empty() || reference.contains('@'))
-        {
-            return Ok(local(found));
-        }
-        if let Some(found) = here.as_ref().filter(|_| lookup.prefers_own) {
-            // The digest of its platform index also serves the nodes of other architectures.
-            let mut aliases = found.repo_digests.iter();
-            let alias = aliases.find(|it| repository(it) == repository(familiar(reference)));
-            let digest = alias.map_or(found.digest.as_str(), |it| name_and_digest(it).1);
-            return Ok(ImageDescriptor {
-                digest: digest.to_owned(),
-                ..local(found)
-            });
-        }
-        // An image that was loaded on another node is looked up there if the registry refuses, or
-        // is slow to answer.
-        let registry = self.store().look(reference, lookup.login());
-        tokio::pin!(registry);
-        let answer = match tokio::time::timeout(PEER_FALLBACK_DELAY, &mut registry).await {
-            Err(_) if here.is_none() => match self.store().look_at_peers(reference).await {
-                Some(look) => return Ok(look),
-                None => registry.await,
-            },
-            Err(_) => registry.await,
-            Ok(Err(error)) if here.is_none() => {
-                self.store().look_at_peers(reference).await.ok_or(error)
-            }
-            Ok(answer) => answer,
-        };
-        match (answer, here) {
-            (Ok(look), _) => Ok(look),
-            (Err(error), Some(found)) if error.class == Class::Unavailable => {
-                tracing::warn!(reference, %error, "the registry does not answer; using the local image");
-                Ok(local(&found))
-            }
-            (Err(error), _) => Err(error),
-        }
+        Box::pin(self.node.look_up_image(lookup)).await
     }
 
     async fn image_check_use(
@@ -343,13 +288,8 @@ impl ImageStore for DaemonBackend {
         self.store().check_use(reference, rules, login).await
     }
 
-    async fn image_check_tag(
-        &self,
-        reference: &str,
-        rules: &ImageRules,
-        auth: Option<RegistryAuth>,
-    ) -> Result<()> {
-        self.store().check_tag(reference, rules, auth).await
+    async fn image_own(&self, tag: &str) -> Option<ImageDescriptor> {
+        self.node.own_image(tag).await.ok()?
     }
 
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {
@@ -359,7 +299,7 @@ impl ImageStore for DaemonBackend {
 
     async fn image_spread(&self, reference: &str, platforms: &[Platform]) -> Option<String> {
         let here = self.store().of_task(reference).ok();
-        here.filter(|image| image.repo_digests.is_empty() && reference.contains('@'))?;
+        here.filter(|image| image.is_local() && reference.contains('@'))?;
         crate::node::build::remote::spread(&self.node, reference, platforms).await
     }
 

@@ -144,8 +144,19 @@ impl WrittenFiles for CopiedFiles {
     }
 }
 
+/// True if the platform of an image, `OS/ARCHITECTURE[/VARIANT]`, is the wanted one. An empty variant fits any other.
+fn fits(of_image: &str, wanted: &Platform) -> bool {
+    Platform::parse(of_image).is_ok_and(|own| {
+        own.os == wanted.os
+            && own.architecture == wanted.architecture
+            && (own.variant == wanted.variant
+                || own.variant.is_empty()
+                || wanted.variant.is_empty())
+    })
+}
+
 impl BuildHost {
-    /// Returns an image of this node if it is for the platform. An empty variant fits any other.
+    /// Returns an image of this node if it is for the platform.
     fn local(&self, name: &str, platform: &Platform, pull: bool) -> Option<Image> {
         let images = self.runtime.images();
         let image = images.resolve(name).ok()?;
@@ -161,13 +172,7 @@ impl BuildHost {
             "" => own,
             variant => format!("{own}/{variant}"),
         };
-        let own = Platform::parse(&own).ok()?;
-        let fits = own.os == platform.os
-            && own.architecture == platform.architecture
-            && (own.variant == platform.variant
-                || own.variant.is_empty()
-                || platform.variant.is_empty());
-        fits.then_some(image)
+        fits(&own, platform).then_some(image)
     }
 
     fn send_event(&self, action: Action, digest: &str, name: Option<&str>) {
@@ -185,6 +190,14 @@ impl Host for BuildHost {
 
     fn now(&self) -> Time {
         host::now()
+    }
+
+    async fn exact_name(&self, name: &str, platform: &Platform) -> Option<String> {
+        self.runtime.images().resolve(name).err()?;
+        let own = self.node.upgrade()?.own_image(name).await.ok()??;
+        let mut platforms = own.platforms.iter();
+        let is_fit = platforms.any(|it| fits(&format!("{}/{}", it.os, it.architecture), platform));
+        (is_fit && !name.contains('@')).then(|| format!("{name}@{}", own.digest))
     }
 
     async fn base(

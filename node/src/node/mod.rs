@@ -34,6 +34,7 @@ mod recovery;
 mod resume;
 mod swarm;
 mod swarm_backups;
+mod tags;
 mod users;
 pub(crate) mod volume_backups;
 mod volume_events;

@@ -11,11 +11,12 @@ use crate::{host, network};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use wsw_api::host_labels;
-use wsw_api::reference::Reference;
+use wsw_api::reference::{Reference, name_and_digest};
 use wsw_api::volume::STATE_REPOSITORY;
 use wsw_api::{Error, NodeId, Result};
 use wsw_archive::Root;
@@ -26,7 +27,7 @@ use wsw_manager::backup::Backup;
 use wsw_net::{Endpoint, ExpectedPeer, Protocol};
 use wsw_planner::restore::Recovery;
 use wsw_planner::volumes::node_name;
-use wsw_planner::{access, backup_keys, backups};
+use wsw_planner::{Store, access, backup_keys, backups};
 use wsw_runtime::volumes::Restic;
 
 /// Longest wait for a node of the old swarm, and the number of those that are asked at a time.
@@ -141,24 +142,8 @@ impl Node {
             }
             missing.retain(|image| !images.contains_key(image));
         }
-        for (image, digest) in &images {
-            let blobs = scratch.0.join(BLOBS);
-            let imported = self.runtime.images().import(image, digest, &blobs).await;
-            imported.map_err(|error| Error::internal(format!("image {image}: {error}")))?;
-            let name = image.split('@').next().unwrap_or_default();
-            // A service names its image by the digest, but its Compose file by the tag.
-            let is_decided = backup.store.services().any(|it| {
-                host_labels::images(&it.spec.task.container).contains(image)
-                    && access::decides_tag(&backup.store, &it.spec, image)
-            });
-            let has_tag =
-                Reference::parse(image).is_ok_and(|it| it.tag.is_some() && it.digest.is_some());
-            if has_tag && is_decided {
-                self.runtime.images().tag(image, name).await?;
-            }
-            self.runtime.images().end_import(image).await?;
-            sink.message("", format!("image {name}: restored")).await;
-        }
+        self.restore_images(&backup.store, &images, &scratch.0.join(BLOBS), sink)
+            .await?;
         for survivor in &survivors {
             let name = node_name(&backup.store, survivor);
             sink.message("", format!("node {name}: it still runs, and keeps its volumes, but is suspended; if this manager has a new address, it counts as down until you also run there what wsw swarm join-token worker prints")).await;
@@ -178,6 +163,57 @@ impl Node {
         });
         Ok(backup)
     }
+
+    /// Imports the images of a backup. A service names its image by the digest, but its Compose file by the tag.
+    async fn restore_images(
+        &self,
+        state: &Store,
+        images: &Digests,
+        blobs: &Path,
+        sink: &Sink,
+    ) -> Result<()> {
+        let mut candidates = BTreeMap::<String, Vec<(&str, bool)>>::new();
+        for (image, digest) in images {
+            let imported = self.runtime.images().import(image, digest, blobs).await;
+            let had_tag =
+                imported.map_err(|error| Error::internal(format!("image {image}: {error}")))?;
+            let is_decided = state.services().any(|it| {
+                host_labels::images(&it.spec.task.container).contains(image)
+                    && access::decides_tag(state, &it.spec, image)
+            });
+            let named = Reference::parse(image)
+                .ok()
+                .filter(|it| it.tag.is_some() && it.digest.is_some());
+            if let Some(named) = named.filter(|_| is_decided) {
+                candidates
+                    .entry(named.tagged())
+                    .or_default()
+                    .push((image, had_tag));
+            }
+            let (name, _) = name_and_digest(image);
+            sink.message("", format!("image {name}: restored")).await;
+        }
+        for (tag, images) in &candidates {
+            if let Some(image) = holder_of_tag(images) {
+                self.runtime.images().tag(image, tag).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Chooses among the images that services name by one tag, of which each says whether it had the tag. A guess would
+/// let the next deployment replace a newer image by an older one.
+fn holder_of_tag<'a>(images: &[(&'a str, bool)]) -> Option<&'a str> {
+    let is_only = |image| {
+        images
+            .iter()
+            .all(|(other, _)| name_and_digest(other).1 == name_and_digest(image).1)
+    };
+    let holder = images
+        .iter()
+        .find(|(image, had_tag)| *had_tag || is_only(image));
+    holder.map(|(image, _)| *image)
 }
 
 /// Several snapshots are written to one directory, so none may leave a link there.
@@ -237,4 +273,17 @@ async fn answering(backup: &Backup, listen: SocketAddr) -> Result<BTreeSet<NodeI
     });
     let answers: Vec<_> = probes.buffer_unordered(MAX_PROBES).collect().await;
     Ok(answers.into_iter().flatten().collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_tag_goes_to_the_image_that_had_it_or_to_the_only_one() {
+        let (old, new) = ("app:1@sha256:a", "app:1@sha256:b");
+        assert_eq!(holder_of_tag(&[(old, false), (new, true)]), Some(new));
+        assert_eq!(holder_of_tag(&[(old, false)]), Some(old));
+        assert_eq!(holder_of_tag(&[(old, false), (new, false)]), None);
+    }
 }

@@ -20,8 +20,12 @@ use wsw_worker::Containers;
 const MAX_FRAME: usize = 4 << 20;
 /// Interval of checks for the exit of a hook whose output has closed.
 const EXIT_INTERVAL: Duration = Duration::from_millis(50);
-/// Exit code of a shell that does not find a program.
-const NOT_FOUND: u32 = 127;
+/// Runs its argument so that a pipeline fails with any of its programs: `pg_dump | gzip` would otherwise succeed with
+/// an empty dump. The `sh` of Debian 12 and Ubuntu lacks that option, but these systems have bash.
+const STRICT_SHELL: &str = r#"for shell in /bin/sh /bin/bash; do
+  "$shell" -o pipefail -c : 2>/dev/null && exec "$shell" -o pipefail -c "$1"
+done
+exec /bin/sh -c "$1""#;
 
 #[derive(Serialize, Deserialize)]
 struct Request {
@@ -81,7 +85,9 @@ impl Users {
     /// Returns the exit code and the end of the output.
     async fn exec(&self, task: TaskId, line: &str) -> wsw_api::Result<(u32, Vec<u8>)> {
         let command = Command {
-            args: ["/bin/sh", "-c", line].map(str::to_owned).into(),
+            args: ["/bin/sh", "-c", STRICT_SHELL, "sh", line]
+                .map(str::to_owned)
+                .into(),
             stdout: true,
             stderr: true,
             ..Command::default()
@@ -117,26 +123,21 @@ impl Writers for Users {
         };
         // A job that has just ended, or a task that has yet to start, has the volume mounted too.
         let known = tasks.iter().filter_map(|id| self.0.task(*id));
-        let mut able =
-            Vec::from_iter(known.filter(|it| it.status.state.is_live() && is_allowed(it)));
-        able.sort_by_key(|task| (task.status.state != TaskState::Running, task.created));
+        let able = known.filter(|it| it.status.state.is_live() && is_allowed(it));
+        let chosen =
+            able.min_by_key(|task| (task.status.state != TaskState::Running, task.created));
 
-        let mut why = "no task runs that could run it".to_owned();
-        for task in able {
-            let (code, text) = match self.exec(task.id, command).await {
+        let why = match chosen.map(|task| task.id) {
+            None => format!("no task runs that could run {command:?}"),
+            Some(task) => match self.exec(task, command).await {
                 Ok((0, _)) => return Ok(()),
                 Ok((code, output)) => {
                     let output = String::from_utf8_lossy(&output);
-                    (Some(code), format!("exit code {code}: {}", output.trim()))
+                    format!("exit code {code}: {} (in task {task})", output.trim())
                 }
-                Err(error) => (None, error.message),
-            };
-            why = format!("{text} (in task {})", task.id);
-            // The image of another service may have the program.
-            if code != Some(NOT_FOUND) {
-                break;
-            }
-        }
+                Err(error) => format!("{} (in task {task})", error.message),
+            },
+        };
         Err(format!("the command of {BACKUP_BEFORE}: {why}"))
     }
 

@@ -146,6 +146,10 @@ pub trait Host: Send + Sync + 'static {
     fn platform(&self) -> Platform;
     /// Current wall time.
     fn now(&self) -> Time;
+    /// Returns `NAME@DIGEST` of an image that this node lacks, if a manager has built or loaded it for the platform.
+    async fn exact_name(&self, _name: &str, _platform: &Platform) -> Option<String> {
+        None
+    }
     /// Finds an image on this node, at its registry or on a manager. With `pull` only the registry
     /// decides what a name means.
     async fn base(

@@ -202,6 +202,7 @@ pub(crate) fn classify(area: &mut StagingArea, found: &ArchiveImage) -> Result<C
         digest: found.manifest.digest.clone(),
         tags: Vec::new(),
         repo_digests: found.aliases.clone(),
+        arrival: found.arrival,
         platform: module.map_or(own, |_| wasm_platform()),
         size: found.manifest.size
             + staged.size

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::Read;
+use wsw_api::image::Arrival;
 use wsw_api::reference::{Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
@@ -38,6 +39,7 @@ pub(crate) struct ArchiveImage {
     pub names: Vec<Reference>,
     /// Registry digests in the form `name@sha256:…`.
     pub aliases: Vec<String>,
+    pub arrival: Arrival,
 }
 
 impl ArchiveImage {
@@ -169,6 +171,7 @@ fn from_index(
             manifest,
             names,
             aliases: Vec::new(),
+            arrival: Arrival::Direct,
         });
     }
     for image in &mut images {
@@ -318,6 +321,7 @@ fn from_saved(area: &mut StagingArea, saved: &DockerSaveEntry) -> Result<Archive
         manifest: area.stage_bytes(manifest.to_string().as_bytes())?,
         names: references(saved)?,
         aliases: Vec::new(),
+        arrival: Arrival::Direct,
     })
 }
 

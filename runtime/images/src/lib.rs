@@ -58,6 +58,6 @@ pub use progress::{MAX_WAITING, Sink};
 pub use registry::{Insecure, Mirrors, RetryPolicy, Transfers, Trust};
 pub use store::{
     BlobReader, ClaimedImage, CodeAnswer, CodeUse, Images, NameCheck, NewImage, NewLayer, PeerBlob,
-    PeerName, Peers, PullCounts, PullRequest, PullResult, RemotePlugin, TemporaryImage,
+    PeerName, Peers, PullCounts, PullRequest, PullResult, RemotePlugin, Silent, TemporaryImage,
 };
 pub use variant::machine;

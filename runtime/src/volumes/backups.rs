@@ -239,12 +239,11 @@ impl Volumes {
         for (name, backup) in job {
             let checked = self.check_not_lost(&mut self.lock(), name);
             checked.map_err(|error| error.to_string())?;
-            let allowed = backup.before_in.as_deref();
-            if let Some(command) = &backup.before
-                && hooks.insert((command, allowed))
-            {
-                let users = self.lock().users.mounted_by(name);
-                writers.run(&users, allowed, command).await?;
+            for (command, allowed) in backup.commands() {
+                if hooks.insert((command, allowed)) {
+                    let users = self.lock().users.mounted_by(name);
+                    writers.run(&users, allowed, command).await?;
+                }
             }
         }
         let (this, own) = (self.clone(), job.clone());

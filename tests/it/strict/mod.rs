@@ -59,6 +59,7 @@ mod overlay_names;
 mod overlay_nodes;
 mod overlay_restarts;
 mod overlay_wasm;
+mod own_images;
 mod reach_faults;
 mod rebalance;
 mod refused_rules;

@@ -134,6 +134,28 @@ fn wasm_task_returns_after_the_loss_of_its_node() {
     returns_after_the_loss_of_a_node(Workload::Wasm);
 }
 
+#[test]
+fn each_command_runs_in_its_service_and_a_broken_pipeline_fails_the_backup() {
+    require!(Root, Program("restic"));
+    let node = Node::swarm();
+    Workload::Container.load([&node]);
+    let hook = "--label=wsw.volume.backup.before=echo $NAME >>/data/rows";
+    Workload::Container.create(&node, "db", "source=data", &["-e", "NAME=db"]);
+    Workload::Container.create(&node, "cache", "source=data", &["-e", "NAME=cache", hook]);
+    node.wait_running("db", 1);
+    node.wait_running("cache", 1);
+    node.create_secret("keys", PASSWORD);
+    let to = format!(".to={}", node.directory().display());
+    let hook = ".before=echo $NAME | busybox cat >>/data/rows";
+    set_labels(&node, &[&to, ".secret=keys", ".pause=1m", hook]);
+    back_up(&node);
+    assert_eq!(rows(&node, "data"), "db\ncache\n");
+
+    set_labels(&node, &[".before=pg_dump | busybox gzip >/data/dump.gz"]);
+    let error = node.line("volume backup data").failed();
+    assert!(error.contains("exit code 127"), "{error}");
+}
+
 /// Kills the home's daemon during the pause, then while restic runs, and then the manager.
 fn survives_kills(workload: Workload) {
     require!(Program("restic"));

@@ -17,6 +17,7 @@
 //! | name of an image | the table of owners, or its remains | [`image_rules`] |
 //! | tag of a restored image | the owner of the name, or else the tag as the backup has saved it | [`decides_tag`] |
 //! | the image behind a tag, digest or ID | who built it, how it came to a node, or the answer of its registry | `Images::check_use`, for services, releases, builds, `inspect`, `history` and `tag` |
+//! | what the tag of a user's service means later | the digest that the service got with it | `dockerapi`'s `service_images` |
 //! | the parts of an image | the repositories in which a node has had them | `images`: `store/sharing.rs`, for every pull and copy |
 //! | cache of builds | the stack and its generation | [`build_rules`] |
 //!

@@ -11,7 +11,7 @@ use wsw_api::labels::{BACKUP, BACKUP_BEFORE, BACKUP_PAUSE, BACKUP_SECRET, BACKUP
 use wsw_api::object::NodeState;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::time::{Nanos, SECOND, Time};
-use wsw_api::volume::{BackupProgress, Backups, CopyState, HookTasks, Repository};
+use wsw_api::volume::{BackupProgress, Backups, CopyState, Hook, HookTasks, Repository};
 
 const HOUR: Nanos = 3_600 * SECOND;
 
@@ -111,7 +111,7 @@ fn backup_by_hand_obeys_labels_that_name_no_repository() {
         (running.before.as_deref(), running.pause),
         (Some("dump"), HOUR)
     );
-    assert_eq!(running.before_in, Some(vec![any_task_of(id)]));
+    assert_eq!(running.commands(), [("dump", Some(&[any_task_of(id)][..]))]);
 }
 
 #[test]
@@ -123,8 +123,8 @@ fn the_command_before_a_backup_is_for_the_service_with_the_label() {
         labels.insert(BACKUP_BEFORE.into(), "dump".into());
     });
     pass(&mut world, 3 * HOUR);
-    let allowed = backups(&world).running.unwrap().before_in;
-    assert_eq!(allowed, Some(vec![any_task_of(id)]));
+    let running = backups(&world).running.unwrap();
+    assert_eq!(running.commands(), [("dump", Some(&[any_task_of(id)][..]))]);
 }
 
 fn any_task_of(service: ServiceId) -> HookTasks {
@@ -142,14 +142,64 @@ fn with_hook(name: &str, stack: &str, command: &str) -> ServiceSpec {
     spec
 }
 
-/// Confirms the volume `data`, begins its backup, and returns the tasks that may run the command.
-fn hook_tasks(world: &mut World) -> Vec<HookTasks> {
+/// Confirms the volume `data`, and begins its backup.
+fn hooks(world: &mut World) -> Result<Vec<Hook>, String> {
     report(world, "data", PRESENT);
     world.settle();
     let (name, repository) = ("data".into(), repository());
     let write = Write::BackUpVolume { name, repository };
-    world.write(write).unwrap();
-    backups(world).running.unwrap().before_in.unwrap()
+    world.write(write).map_err(|error| error.message)?;
+    Ok(backups(world).running.unwrap().hooks)
+}
+
+/// Returns the tasks that may run the first command.
+fn hook_tasks(world: &mut World) -> Vec<HookTasks> {
+    hooks(world).unwrap().remove(0).tasks
+}
+
+#[test]
+fn a_command_of_services_with_different_images_runs_in_none() {
+    let mut world = World::latest(1);
+    world.create_secret("keys", "word", &[]);
+    let mut create = |name: &str, image: &str| {
+        let mut spec = with_hook(name, "shop", "dump | gzip");
+        spec.task.container.image = image.into();
+        world.create(spec)
+    };
+    let (db, web) = (create("db", "postgres:17"), create("web", "nginx"));
+    let refusal = hooks(&mut world).unwrap_err();
+    assert!(
+        refusal.contains("the services db, web have it"),
+        "{refusal}"
+    );
+
+    world.update(web, |spec| {
+        drop(spec.annotations.labels.remove(BACKUP_BEFORE))
+    });
+    assert_eq!(hook_tasks(&mut world), [any_task_of(db)]);
+}
+
+#[test]
+fn each_service_runs_its_own_command() {
+    let mut world = World::latest(1);
+    world.create_secret("keys", "word", &[]);
+    let expected = [("db", "dump"), ("cache", "save")].map(|(name, command)| {
+        world.now = world.now.after(SECOND);
+        let tasks = vec![any_task_of(world.create(with_hook(name, "shop", command)))];
+        let command = command.to_owned();
+        Hook { command, tasks }
+    });
+    // These have their commands for other volumes.
+    let (mut reader, mut stopped) = (
+        with_hook("reader", "shop", "a"),
+        with_hook("stopped", "shop", "b"),
+    );
+    reader.task.container.mounts[0].read_only = true;
+    stopped.mode = with_volume("none", 0, "data").mode;
+    world.now = world.now.after(SECOND);
+    world.create(reader);
+    world.create(stopped);
+    assert_eq!(hooks(&mut world).unwrap(), expected);
 }
 
 #[test]

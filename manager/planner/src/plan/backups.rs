@@ -4,6 +4,7 @@
 //! Invariants: they follow from the claim and the leader's wall clock, so a new leader decides as the old
 //! one would have. However many backups were missed, one makes up for them.
 
+use super::backup_hooks;
 use super::emit::Piece;
 use super::groups::check_version;
 use super::loops::Input;
@@ -11,15 +12,14 @@ use super::moves::{home_trouble, piece, put};
 use super::work::Work;
 use crate::backups::{self, Configured};
 use crate::{Mint, Store, access, backup_keys};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::Change;
 use wsw_api::feature::Feature;
 use wsw_api::id::{JobId, ServiceId};
-use wsw_api::labels::BACKUP_BEFORE;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::settings::BackupSettings;
-use wsw_api::volume::{Backup, Backups, ClaimState, Failure, HookTasks, Repository, VolumeClaim};
+use wsw_api::volume::{Backup, Backups, ClaimState, Failure, Repository, VolumeClaim};
 
 /// Pause before a scheduled backup is tried again.
 pub(super) const RETRY_DELAY: Nanos = 600 * SECOND;
@@ -82,7 +82,7 @@ pub(super) fn backup(
         pause: settings.pause,
         sent: 0,
         owner: None,
-        before_in: None,
+        hooks: Vec::new(),
     }
 }
 
@@ -96,67 +96,12 @@ fn owned(view: &Store, claim: &VolumeClaim, mut backup: Backup) -> Backup {
     backup
 }
 
-/// Returns the tasks in which the command before a backup may run. That command is an `exec` of whoever has written
-/// the label, so it may reach only the tasks that they could enter. The home chooses among those that run by then.
-fn hook_tasks(
-    view: &Store,
-    volume: &Configured<'_>,
-    services: &BTreeSet<ServiceId>,
-) -> Result<Option<Vec<HookTasks>>, String> {
-    let Some(first) = services.first() else {
-        return Ok(None);
-    };
-    let stack = view.guarded_stack(first);
-    let refused = |why: &str| format!("the command of {BACKUP_BEFORE} cannot run: {why}");
-    let mut allowed = BTreeSet::new();
-    for service in services.iter().filter_map(|id| view.service(id)) {
-        // With an earlier template, a task may have more than the stack's grants allow. A rollback can bring such a
-        // task back while the backup waits, so the home gets the versions that are checked here.
-        let with = |version: u64| HookTasks {
-            service: service.id,
-            template: stack.is_some().then_some(version),
-        };
-        allowed.insert(with(service.template));
-        for task in view
-            .tasks_of_service(&service.id)
-            .filter(|_| stack.is_some())
-        {
-            if task.template != service.template && task.status.state.is_live() {
-                access::check_task(view, task).map_err(|error| refused(&error.message))?;
-                allowed.insert(with(task.template));
-            }
-        }
-    }
-
-    // An earlier version runs it in any task with the volume.
-    if view.knows(Feature::Owners)
-        && check_version(view, &volume.claim.node, Feature::Owners).is_ok()
-    {
-        return Ok(Some(Vec::from_iter(allowed)));
-    }
-    let is_foreign = |other: &ServiceId| view.guarded_stack(other) != stack;
-    match view.volume_users(&volume.claim.name).iter().any(is_foreign) {
-        true => Err(refused(
-            "another stack shares the volume; upgrade its home and the managers",
-        )),
-        false => Ok(None),
-    }
-}
-
 fn begin(view: &Store, volume: &Configured<'_>, id: JobId, at: Time) -> Result<Backup, String> {
     let repository = volume.repository(view)?;
     backups::secret(view, &repository)?;
     backups::check_writable(view, &volume.claim.name, &repository)?;
-    let backup = with_hook(view, volume, backup(id, at, repository, &volume.settings))?;
+    let backup = backup_hooks::add(view, volume, backup(id, at, repository, &volume.settings))?;
     Ok(owned(view, volume.claim, backup))
-}
-
-fn with_hook(view: &Store, volume: &Configured<'_>, mut backup: Backup) -> Result<Backup, String> {
-    if let Some((command, services)) = volume.hook(view) {
-        backup.before = Some(command);
-        backup.before_in = hook_tasks(view, volume, &services)?;
-    }
-    Ok(backup)
 }
 
 /// Begins the backup that a user asks for. One to the volume's own repository includes the other
@@ -179,7 +124,7 @@ pub(crate) fn request(
     );
     let volume = own.unwrap_or(&unscheduled);
     let single = backup(id, at, repository.clone(), &volume.settings);
-    let single = with_hook(view, volume, single)?;
+    let single = backup_hooks::add(view, volume, single)?;
     let start = |claim, backup| {
         put(claim, |claim| {
             claim.backups.running = Some(backup);

@@ -54,6 +54,7 @@ mod address_tests;
 mod after_tests;
 #[cfg(test)]
 mod backlog_tests;
+mod backup_hooks;
 #[cfg(test)]
 mod backup_key_tests;
 #[cfg(test)]

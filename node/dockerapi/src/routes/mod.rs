@@ -41,6 +41,7 @@ pub mod problems;
 pub mod releases;
 pub mod remove;
 mod restrictions;
+mod service_images;
 mod service_networks;
 pub mod services;
 pub mod sources;

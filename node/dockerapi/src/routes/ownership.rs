@@ -15,6 +15,7 @@ use http::StatusCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use wsw_api::Error;
 use wsw_api::access::{Grant, ImageRules, Kind, Name, User, nearest_stack, stack_of};
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
@@ -26,12 +27,11 @@ use wsw_api::payload::VERSION_OF;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::{Annotations, ServiceSpec};
 use wsw_api::volume::data::Data;
-use wsw_api::{Error, host_labels};
 use wsw_builder::Options;
 use wsw_planner::release::data::Answer;
 use wsw_planner::{Store, access, backups, release};
 
-/// Requests to repositories and registries at a time.
+/// Requests to repositories at a time.
 const LOOKUPS: usize = 4;
 /// Longest wait for the list of a repository's snapshots.
 const REPOSITORY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -124,65 +124,6 @@ async fn unused(call: &Call, whole: &Store, stack: &str, mut names: Vec<Name>) -
     checked.filter_map(future::ready).collect().await
 }
 
-/// Refuses the images of a user's services that are new to them, unless their stack may use them. Each service
-/// comes with the login of the request; without one, its stored login counts.
-pub async fn check_images(
-    call: &Call,
-    whole: &Store,
-    stack: &str,
-    services: Vec<(&ServiceSpec, Option<RegistryAuth>)>,
-) -> Result<(), ApiError> {
-    // The planner refuses the services of other stacks, and the names that need a grant.
-    if !call
-        .restricted()
-        .is_some_and(|it| it.has_stack(Some(stack)))
-    {
-        return Ok(());
-    }
-    let (rules, mut new) = (access::image_rules(whole, stack), Vec::new());
-    for (spec, given) in services {
-        let known = access::images_of(whole, stack, spec);
-        let current = whole.service_by_name(&spec.annotations.name);
-        let current = current.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack));
-        let login = given.or_else(|| whole.registry_auth(&current?.id)?.current);
-        for image in host_labels::images(&spec.task.container) {
-            let is_new = !known.contains(&image) && rules.missing(&image).is_none();
-            let wanted = (image, login.clone());
-            if is_new && !new.contains(&wanted) {
-                new.push(wanted);
-            }
-        }
-    }
-    let rules = &rules;
-    let checks = new.into_iter().map(|(image, login)| async move {
-        (call.backend.image_check_use(&image, rules, login.clone())).await?;
-        call.backend.image_check_tag(&image, rules, login).await
-    });
-    let answers = stream::iter(Vec::from_iter(checks)).buffered(LOOKUPS);
-    let answers: Vec<_> = answers.collect().await;
-    Ok(answers.into_iter().collect::<Result<(), _>>()?)
-}
-
-/// The same for one service.
-pub async fn check_service_images(
-    call: &Call,
-    spec: &ServiceSpec,
-    login: Option<RegistryAuth>,
-) -> Result<(), ApiError> {
-    match stack_of(&spec.annotations.labels).filter(|_| call.restricted().is_some()) {
-        Some(stack) => {
-            check_images(
-                call,
-                &call.backend.view().await?,
-                stack,
-                vec![(spec, login)],
-            )
-            .await
-        }
-        None => Ok(()),
-    }
-}
-
 /// Refuses the image in the path of a user's request, unless one of the user's stacks may use it.
 pub async fn check_image(call: &Call, login: Option<RegistryAuth>) -> Result<(), Error> {
     let Some(user) = call.restricted() else {
@@ -212,14 +153,17 @@ pub async fn is_allowed_by_image_rules(
     Ok(stacks.any(|stack| test(&access::image_rules(&whole, stack))))
 }
 
-/// Asks the registry about an image that a request names, if the client may have that registry asked.
+/// Describes an image that a request names. Its registry is asked only if the client may have it asked.
 pub async fn look_up_image(
     call: &Call,
     image: &str,
     login: Option<RegistryAuth>,
 ) -> Result<ImageDescriptor, Error> {
-    let lookup = call.lookup(image, login).await?;
-    call.backend.image_look(&lookup).await
+    match call.lookup(image, login).await {
+        Ok(lookup) => call.backend.image_look(&lookup).await,
+        // Another manager may have loaded it.
+        Err(refusal) => call.backend.image_own(image).await.ok_or(refusal),
+    }
 }
 
 /// The same for the volumes that an image declares.

@@ -103,7 +103,7 @@ pub async fn create(mut call: Call) -> Answer {
     changed_settings::check(&spec.task, None)?;
     check_features(&call, &spec).await?;
     let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
-    ownership::check_service_images(&call, &spec, auth.clone()).await?;
+    super::service_images::admit(&call, &mut spec, auth.clone()).await?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
     advice.extend(super::restrictions::check(&call, &spec, None, auth.as_ref()).await?);
@@ -186,7 +186,7 @@ pub async fn update(mut call: Call) -> Answer {
             )));
         }
     };
-    ownership::check_service_images(&call, &spec, auth.clone()).await?;
+    super::service_images::admit(&call, &mut spec, auth.clone()).await?;
     let has_new_image = spec.task.container.image != current.spec.task.container.image;
     if has_new_image && rollback == Rollback::No {
         check_image(&call, &spec.task, auth.as_ref()).await?;

@@ -200,9 +200,14 @@ pub async fn distribution(call: Call) -> Answer {
         None => stored_login(&call).await?,
     };
     super::ownership::check_image(&call, login.clone()).await?;
-    let mut lookup = call.lookup(&call.name, login).await?;
-    lookup.prefers_own = call.query.flag("wsw-own");
-    let found = call.backend.image_look(&lookup).await?;
+    let found = match call.query.flag("wsw-own") {
+        true => {
+            let mut lookup = call.lookup(&call.name, login).await?;
+            lookup.prefers_own = true;
+            call.backend.image_look(&lookup).await?
+        }
+        false => super::ownership::look_up_image(&call, &call.name, login).await?,
+    };
     call::ok(&image::distribution(&found))
 }
 

@@ -313,9 +313,14 @@ impl Session {
                 if let Some(known) = self.images.get(&key) {
                     return Ok(known.clone());
                 }
-                self.check_image(name).await?;
                 let pull = self.build.options.pull;
-                let found = self.host.base(name, platform, pull, &self.client).await?;
+                let exact = match pull {
+                    true => None,
+                    false => self.host.exact_name(name, platform).await,
+                };
+                let meant = exact.as_ref().unwrap_or(name);
+                self.check_image(meant).await?;
+                let found = self.host.base(meant, platform, pull, &self.client).await?;
                 let state = self.of_stack(State::of_image(found)?);
                 self.keep_base(name, &state).await?;
                 self.images.insert(key, state.clone());

@@ -48,6 +48,9 @@ struct Record {
     /// Full names of all repositories in which it has had a tag or a digest.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     repositories: BTreeSet<String>,
+    /// When it got each of its full names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    named_at: BTreeMap<String, Time>,
 }
 
 impl Record {
@@ -147,9 +150,11 @@ impl Index {
             provenance: None,
             builders: BTreeSet::new(),
             repositories: BTreeSet::new(),
+            named_at: BTreeMap::new(),
         };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {
+            record.image.arrival = record.image.arrival_with(&known.image);
             record.image.created = known.image.created;
             record
                 .image
@@ -160,6 +165,7 @@ impl Index {
             record.provenance = known.provenance;
             record.builders.clone_from(&known.builders);
             record.repositories.clone_from(&known.repositories);
+            record.named_at.clone_from(&known.named_at);
         }
         names
             .iter()
@@ -193,11 +199,16 @@ impl Index {
         Some(self.images.get(digest)?.shown(&self.tags(digest)))
     }
 
-    /// Returns the digest of the image with exactly this name, and when it was last tagged. The time
+    /// Returns the digest of the image with exactly this name, and when it got the name. The time
     /// is never zero, by which managers of version 0.4.0 mark a worker's name.
     pub(crate) fn named(&self, name: &Reference) -> Option<(String, Time)> {
         let digest = self.names.get(&name.tagged())?;
-        let tagged = self.images.get(digest)?.image.tagged_at;
+        let tagged = self
+            .images
+            .get(digest)?
+            .named_at
+            .get(&name.tagged())
+            .copied();
         let digest = self
             .list_of(&name.tagged())
             .unwrap_or_else(|| digest.clone());
@@ -277,12 +288,11 @@ impl Index {
             .map(|record| record.image.digest.clone())
     }
 
-    /// True if the image already has all these names.
+    /// True if the image already has all these names, and has its aliases from a registry.
     pub(crate) fn knows(&self, digest: &str, names: &[Reference], aliases: &[String]) -> bool {
         let has = |record: &Arc<Record>| {
-            aliases
-                .iter()
-                .all(|alias| record.image.repo_digests.contains(alias))
+            let image = &record.image;
+            (aliases.iter()).all(|alias| image.is_pulled() && image.repo_digests.contains(alias))
         };
         self.images.get(digest).is_some_and(has)
             && names.iter().all(|name| {
@@ -310,10 +320,10 @@ impl Index {
     pub(crate) fn tag(&mut self, text: &str, name: &Reference, now: Time) -> Result<String> {
         let digest = self.resolve(text)?;
         self.name_list(&name.tagged(), self.list_of(text).as_ref());
-        self.set_name(name.tagged(), &digest);
         if let Some(record) = self.record_mut(&digest) {
             record.image.tagged_at = Some(now);
         }
+        self.set_name(name.tagged(), &digest);
         Ok(digest)
     }
 

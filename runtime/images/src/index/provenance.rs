@@ -6,6 +6,7 @@ use super::Index;
 use crate::source::{Proof, Source, proof};
 use std::collections::BTreeSet;
 use wsw_api::access::Provenance;
+use wsw_api::image::Arrival;
 use wsw_api::reference::{Parts, Reference};
 
 /// Returns `REPOSITORY@DIGEST`.
@@ -32,6 +33,10 @@ impl Index {
     /// Gives an image a full name with tag. It stays in that repository when another image takes the name.
     pub(super) fn set_name(&mut self, name: String, digest: &str) {
         self.remember_repository(digest, &name);
+        if let Some(record) = self.record_mut(digest) {
+            let at = record.image.tagged_at.unwrap_or_default();
+            record.named_at.insert(name.clone(), at);
+        }
         self.names.insert(name, digest.to_owned());
     }
 
@@ -47,10 +52,13 @@ impl Index {
         }
     }
 
-    /// Records the repositories of the images that an earlier version has stored.
+    /// Records the repositories and the times of the names that an earlier version has stored.
     pub(crate) fn remember_repositories(&mut self) {
         for (name, digest) in self.names.clone() {
-            self.remember_repository(&digest, &name);
+            let record = self.images.get(&digest);
+            if record.is_some_and(|it| !it.named_at.contains_key(&name)) {
+                self.set_name(name, &digest);
+            }
         }
         for digest in Vec::from_iter(self.images.keys().cloned()) {
             self.remember_aliases(&digest);
@@ -145,15 +153,20 @@ impl Index {
         }
     }
 
-    /// Removes the digests by which a built or loaded image was copied, once it has a tag. With one of them it would
-    /// count as pulled, and its tag would follow a registry.
-    pub(crate) fn forget_aliases(&mut self, digest: &str) {
-        let provenance = self.provenance(digest);
-        if matches!(provenance, Provenance::Loaded | Provenance::Swarm)
-            && !self.tags(digest).is_empty()
-            && let Some(record) = self.record_mut(digest)
-        {
-            record.image.repo_digests.clear();
+    /// Lets a restored image count as pulled again, as `REPOSITORY@DIGEST`, or without that as loaded.
+    pub(crate) fn set_restored(&mut self, digest: &str, pulled_as: Option<String>) {
+        let Some(image) = self.record_mut(digest).map(|it| &mut it.image) else {
+            return;
+        };
+        match pulled_as {
+            Some(alias) => {
+                image.arrival = Arrival::Direct;
+                if !image.repo_digests.contains(&alias) {
+                    image.repo_digests.push(alias);
+                }
+            }
+            None if image.is_pulled() => {}
+            None => image.arrival = Arrival::Adopted,
         }
     }
 
@@ -196,6 +209,7 @@ impl Index {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use wsw_api::Time;
     use wsw_api::image::Image;
 
     fn open_to(index: &Index, digest: &str) -> [bool; 2] {
@@ -233,6 +247,7 @@ mod tests {
             add(&mut index, digest, std::slice::from_ref(&name));
             let record = index.record_mut(digest).unwrap();
             (record.provenance, record.repositories) = (None, BTreeSet::new());
+            record.named_at.clear();
         }
         index.remember_repositories();
         assert_eq!(open_to(&index, &untagged), [false, false]);
@@ -246,5 +261,16 @@ mod tests {
         for digest in [&untagged, &tagged] {
             assert_eq!(open_to(&index, digest), [true, false], "{digest}");
         }
+    }
+
+    #[test]
+    fn a_further_tag_makes_no_other_one_newer() {
+        let [name, spare] = ["app:1", "app:old"].map(|it| Reference::parse(it).unwrap());
+        let mut index = Index::default();
+        add(&mut index, "sha256:a", &[]);
+        index.tag("sha256:a", &name, Time(5)).unwrap();
+        index.tag("app:1", &spare, Time(9)).unwrap();
+        let times = [name, spare].map(|it| index.named(&it).unwrap().1);
+        assert_eq!(times, [Time(5), Time(9)]);
     }
 }

@@ -25,7 +25,7 @@ use std::path::{Path, PathBuf};
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
 use wsw_api::access::Provenance;
-use wsw_api::image::Image;
+use wsw_api::image::{Arrival, Image};
 use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 use wsw_archive::files;
@@ -280,6 +280,7 @@ impl Images {
             manifest,
             names,
             aliases: Vec::new(),
+            arrival: Arrival::Direct,
         };
         // It has the files of a build or a container, so it is not for every stack, as a loaded image is.
         let published = self.publish(area, vec![found], Provenance::Swarm, stack.as_deref());

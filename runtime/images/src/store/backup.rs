@@ -20,7 +20,7 @@ use std::io::{self, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::io::AsyncSeekExt;
-use wsw_api::access::Provenance;
+use wsw_api::access::{Name, Provenance};
 use wsw_api::code::CodeRequest;
 use wsw_api::reference::{self, Reference};
 use wsw_api::registry::RegistryAuth;
@@ -31,11 +31,17 @@ const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Name of the directory among the peers.
 const SOURCE: &str = "a backup";
 
-/// What decides who may use an image. Only managers contribute to it.
+/// What decides who may use an image, to which only managers contribute, and what its tag means.
 #[derive(Serialize, Deserialize)]
 struct Rights {
     provenance: Provenance,
     builders: BTreeSet<String>,
+    /// A registry has given it to a node, so its tag follows that registry.
+    #[serde(default)]
+    is_pulled: bool,
+    /// Full names that meant it on the managers.
+    #[serde(default)]
+    tags: BTreeSet<String>,
 }
 
 struct Directory<'a>(&'a Path);
@@ -49,6 +55,15 @@ impl Directory<'_> {
     /// No blob can have this name.
     fn rights(&self, digest: &str) -> PathBuf {
         self.path(digest).unwrap_or_default().with_extension("json")
+    }
+
+    /// None in a backup of version 0.4.0.
+    async fn read_rights(&self, digest: &str) -> Result<Option<Rights>> {
+        match tokio::fs::read(self.rights(digest)).await {
+            Ok(bytes) => Ok(Some(parse(&bytes, "rights of the image")?)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(Error::io("read who may use an image", &error)),
+        }
     }
 
     async fn read(&self, digest: &str) -> Result<Vec<u8>> {
@@ -70,12 +85,20 @@ fn entries(document: &[u8]) -> Option<Vec<String>> {
     )
 }
 
+fn is_of_registry(provenance: Provenance) -> bool {
+    matches!(provenance, Provenance::Public | Provenance::Private)
+}
+
 impl Images {
     /// True if the image of a service can be pulled again.
     pub async fn is_at_registry(&self, image: &str, auth: Option<&RegistryAuth>) -> bool {
+        // An image that was pulled and then tagged is in another repository.
+        let is_of_repository = |alias: &String| Name::of_image(alias) == Name::of_image(image);
         match (self.of_task(image), self.copied_from(image).as_deref()) {
-            (Ok(here), None) => !here.repo_digests.is_empty(),
-            (Ok(here), Some(SOURCE)) if here.repo_digests.is_empty() => false,
+            (Ok(here), _) if here.is_pulled() && here.repo_digests.iter().any(is_of_repository) => {
+                true
+            }
+            (Ok(here), None | Some(SOURCE)) if here.is_local() => false,
             _ => matches!(
                 tokio::time::timeout(REGISTRY_TIMEOUT, self.look(image, auth)).await,
                 Ok(Ok(_))
@@ -120,7 +143,22 @@ impl Images {
             None | Some(Provenance::Swarm) => self.provenance_at_peers(reference).await,
             known => known,
         };
+        let is_pulled = match (&here, provenance) {
+            (Some(here), _) if here.is_pulled() => true,
+            (Some(here), _) if here.is_own() => false,
+            (_, Some(known)) => is_of_registry(known),
+            (_, None) => self.is_pulled_at_peers(reference, top).await,
+        };
+        // Services can name one image in several ways.
+        let mut tags = (to.read_rights(top).await?.map(|it| it.tags)).unwrap_or_default();
+        let meant = match self.named(&reference.tagged()) {
+            Some((digest, _)) => Some(digest),
+            None => self.named_at_peers(reference).await.map(|it| it.digest),
+        };
+        tags.extend(meant.filter(|it| it == top).map(|_| reference.tagged()));
         let rights = Rights {
+            is_pulled,
+            tags,
             provenance: provenance.unwrap_or(Provenance::Swarm),
             builders: (here.map(|it| index.builders(&it.digest))).unwrap_or_default(),
         };
@@ -129,6 +167,19 @@ impl Images {
             Err(error) => Err(error.into()),
         };
         written.map_err(|error| Error::io("save who may use an image", &error))
+    }
+
+    /// True if another node has pulled an image. A worker's word is enough: it opens the image to nobody, and the tag
+    /// then means what it would mean without the image.
+    async fn is_pulled_at_peers(&self, reference: &Reference, top: &str) -> bool {
+        let Some(peers) = self.peers() else {
+            return false;
+        };
+        let all = peers
+            .all_named(&format!("{}@{top}", reference.tagged()))
+            .await;
+        all.iter()
+            .any(|it| it.digest == top && !it.is_own && is_of_registry(it.provenance))
     }
 
     /// Returns false if a part is missing. The directory then lacks its manifest.
@@ -163,37 +214,28 @@ impl Images {
         }
     }
 
-    /// Takes an image from such a directory, for all platforms that it has there.
-    pub async fn import(&self, image: &str, top: &str, from: &Path) -> Result<()> {
+    /// Takes an image from such a directory, for all platforms that it has there. Returns true if its tag is known to
+    /// have meant it.
+    pub async fn import(&self, image: &str, top: &str, from: &Path) -> Result<bool> {
         Box::pin(self.take_blobs(image, top, from)).await?;
-        let (provenance, builders) = match tokio::fs::read(Directory(from).rights(top)).await {
-            Ok(bytes) => {
-                let rights: Rights = parse(&bytes, "rights of the image")?;
-                (Some(rights.provenance), rights.builders)
-            }
-            // Version 0.4.0 saved none.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => (None, BTreeSet::new()),
-            Err(error) => return Err(Error::io("read who may use an image", &error)),
-        };
+        let (rights, reference) = (
+            Directory(from).read_rights(top).await?,
+            Reference::parse(image)?,
+        );
+        let has_tag = (rights.as_ref()).is_some_and(|it| it.tags.contains(&reference.tagged()));
+        let is_pulled = rights.as_ref().is_some_and(|it| it.is_pulled);
+        let pulled_as = is_pulled.then(|| format!("{}@{top}", reference.name));
+
         let digest = self.of_task(top)?.digest;
         let restored = self.change(move |index| {
-            index.set_provenance_of_copy(&digest, provenance);
-            for stack in builders {
+            index.set_provenance_of_copy(&digest, rights.as_ref().map(|it| it.provenance));
+            index.set_restored(&digest, pulled_as);
+            for stack in rights.into_iter().flat_map(|it| it.builders) {
                 index.add_builder(&digest, stack);
             }
-            Ok(())
+            Ok(has_tag)
         });
         restored.await
-    }
-
-    /// Makes an imported image that was built or loaded count as such again. It needs its tag first.
-    pub async fn end_import(&self, image: &str) -> Result<()> {
-        let digest = self.of_task(image)?.digest;
-        let ended = self.change(move |index| {
-            index.forget_aliases(&digest);
-            Ok(())
-        });
-        ended.await
     }
 
     async fn take_blobs(&self, image: &str, top: &str, from: &Path) -> Result<()> {

@@ -16,6 +16,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use oci_spec::image::ImageManifest;
 use std::collections::BTreeSet;
 use wsw_api::access::Provenance;
+use wsw_api::image::Arrival;
 use wsw_api::reference::Reference;
 use wsw_api::runtime::{Error, Result};
 
@@ -71,6 +72,7 @@ impl Images {
                 manifest,
                 names,
                 aliases,
+                arrival: Arrival::Direct,
             },
             blobs,
         })

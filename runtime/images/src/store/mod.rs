@@ -54,7 +54,7 @@ pub use claims::ClaimedImage;
 pub use code::CodeUse;
 pub use names::NameCheck;
 pub use offers::CodeAnswer;
-pub use origins::PeerName;
+pub use origins::{PeerName, Silent};
 pub use peers::{BlobReader, PeerBlob, Peers};
 pub use plugins::RemotePlugin;
 pub use pull::{PullRequest, PullResult};
@@ -233,7 +233,7 @@ impl Images {
         }
     }
 
-    /// Returns the digest of the image with this full name, and when it was last tagged. For a name with a
+    /// Returns the digest of the image with this full name, and when it got the name. For a name with a
     /// digest, the answer says that the image is public or has been in that repository.
     pub fn named(&self, name: &str) -> Option<(String, Time)> {
         let (index, parsed) = (self.inner.index(), Reference::parse(name).ok()?);

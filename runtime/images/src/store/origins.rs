@@ -9,13 +9,13 @@
 //! with its service.
 
 use super::Images;
-use super::peers::Peers;
+use super::peers::{Peers, describe};
 use super::pull::shown;
 use crate::index::origins::{UNPINNED, pin, pin_of_earlier};
 use std::collections::BTreeSet;
 use wsw_api::access::Provenance;
-use wsw_api::image::Image;
-use wsw_api::reference::Reference;
+use wsw_api::image::{Image, ImageDescriptor};
+use wsw_api::reference::{Reference, is_digest};
 use wsw_api::{NodeId, ServiceId};
 
 /// Nodes whose image is taken by its name when the registry fails.
@@ -36,14 +36,22 @@ pub struct PeerName {
     pub provenance: Provenance,
     /// What [`Images::is_renamed`] says on that node.
     pub is_renamed: bool,
+    /// What [`Image::is_own`] says on that node.
+    pub is_own: bool,
 }
 
 impl PeerName {
     /// True if the image is closed to users, and has not come from the repository of the name.
     pub(super) fn is_namesake(&self) -> bool {
-        self.provenance == Provenance::Swarm || self.is_renamed
+        // A pulled image is its node's own once it has lost the names of its registry.
+        let is_private = self.provenance == Provenance::Private;
+        self.provenance == Provenance::Swarm || self.is_renamed || (is_private && self.is_own)
     }
 }
+
+/// A manager that may have a name has not answered.
+#[derive(Debug, Clone, Copy)]
+pub struct Silent;
 
 /// Why other nodes have no image for a name.
 #[derive(Debug, Default)]
@@ -65,7 +73,7 @@ pub(super) async fn resolve(peers: &dyn Peers, name: &Reference) -> Result<PeerN
         return Err(Unnamed::default());
     }
     let named = peers.named(&name.tagged()).await;
-    match named.filter(|it| wsw_api::reference::is_digest(&it.digest)) {
+    match named.filter(|it| is_digest(&it.digest)) {
         Some(named) if named.is_of_manager => Ok(named),
         named => Err(Unnamed {
             advice: named.map(|PeerName { digest, from, .. }| {
@@ -79,6 +87,37 @@ pub(super) async fn resolve(peers: &dyn Peers, name: &Reference) -> Result<PeerN
 }
 
 impl Images {
+    /// Describes the image that was built or loaded under a tag on another manager, if this node lacks the tag. It
+    /// comes before a registry's image with that tag, as it does on that manager. `down` nodes are not asked.
+    pub async fn look_at_own_of_managers(
+        &self,
+        tag: &str,
+        down: &[NodeId],
+    ) -> Result<Option<ImageDescriptor>, Silent> {
+        let name = Reference::parse(tag).ok();
+        let name = name.filter(|it| it.digest.is_none() && self.find(tag).is_err());
+        let Some((name, peers)) = name.zip(self.peers()) else {
+            return Ok(None);
+        };
+        let named = peers.named_by_managers(&name.tagged(), down).await?;
+        match named.filter(|it| it.is_of_manager && it.is_own && is_digest(&it.digest)) {
+            Some(named) => describe(&*peers, named.digest)
+                .await
+                .map(Some)
+                .ok_or(Silent),
+            None => Ok(None),
+        }
+    }
+
+    /// Describes an image that this node or another one has, by its digest.
+    pub async fn look_at_digest(&self, digest: &str) -> Option<ImageDescriptor> {
+        match (self.look_at_list(digest).await, self.find(digest)) {
+            (Some(list), _) => Some(list),
+            (None, Ok(here)) => Some(here.descriptor()),
+            (None, Err(_)) => describe(&*self.peers()?, digest.to_owned()).await,
+        }
+    }
+
     /// Returns the image that a name without a digest is pinned to for a service.
     pub fn pinned(&self, service: ServiceId, name: &str) -> Option<Image> {
         let name = Reference::parse(name)
@@ -105,7 +144,7 @@ impl Images {
                 None => peers.named_at(home, &pin).await,
                 named => named,
             };
-            let named = named.filter(|it| wsw_api::reference::is_digest(&it.digest))?;
+            let named = named.filter(|it| is_digest(&it.digest))?;
             let exact = format!("{full}@{}", named.digest);
             let digest = Box::pin(self.copy_from(home, &exact)).await.ok()?;
             self.set_pin(&digest, &pin).await;

@@ -9,7 +9,7 @@
 use super::Images;
 use super::fetch::wants;
 use super::offers::CodeAnswer;
-use super::origins::{self, Fallback, PeerName, Unnamed};
+use super::origins::{self, Fallback, PeerName, Silent, Unnamed};
 use super::peer_blobs::RETRY_DELAY;
 use super::pull::{PullRequest, PullResult, platform_of, shown};
 use super::sharing::is_vouched_for;
@@ -28,7 +28,7 @@ use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use wsw_api::access::Provenance;
 use wsw_api::code::CodeRequest;
-use wsw_api::image::ImageDescriptor;
+use wsw_api::image::{Arrival, ImageDescriptor};
 use wsw_api::reference::{Reference, name_and_digest};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::{NodeId, ServiceId};
@@ -68,6 +68,15 @@ pub trait Peers: Send + Sync + 'static {
     /// The same with the answer of each node, also of workers.
     async fn all_named(&self, name: &str) -> Vec<PeerName> {
         Vec::from_iter(self.named(name).await)
+    }
+
+    /// The same without a question to workers, or to the managers that are `down`.
+    async fn named_by_managers(
+        &self,
+        name: &str,
+        _down: &[NodeId],
+    ) -> Result<Option<PeerName>, Silent> {
+        Ok(self.named(name).await)
     }
 
     /// The same for one node.
@@ -202,25 +211,7 @@ impl Images {
     pub async fn look_at_peers(&self, text: &str) -> Option<ImageDescriptor> {
         let (peers, reference) = (self.peers()?, Reference::parse(text).ok()?);
         let digest = origins::resolve(&*peers, &reference).await.ok()?.digest;
-        let (bytes, _) = document(&*peers, &digest).await.ok()??;
-        if let Some(list) = super::lists::describe(digest.clone(), &bytes) {
-            return Some(list);
-        }
-        let manifest: ImageManifest = parse(&bytes, "manifest").ok()?;
-        let (config, _) = document(&*peers, manifest.config().digest().as_ref())
-            .await
-            .ok()??;
-        let media_type = manifest
-            .media_type()
-            .as_ref()
-            .map_or(OCI_MANIFEST, |media| media.as_ref())
-            .to_owned();
-        Some(ImageDescriptor {
-            media_type,
-            digest,
-            size: bytes.len() as u64,
-            platforms: vec![platform_of(&manifest, &config)],
-        })
+        describe(&*peers, digest).await
     }
 
     /// Copies a blob of unknown size to `target`. Returns false if no peer has one of at most
@@ -306,6 +297,8 @@ impl Images {
             manifest,
             names: Vec::new(),
             aliases: alias.into_iter().collect(),
+            // Without a name it is the result of a build on another node, or part of a list.
+            arrival: reference.map_or(Arrival::Direct, |_| Arrival::Copied),
         };
         self.publish(area, vec![image], Provenance::Private, None)
             .await?;
@@ -331,6 +324,29 @@ impl Images {
             newer: true,
         }))
     }
+}
+
+/// Describes an image or a platform index of other nodes.
+pub(super) async fn describe(peers: &dyn Peers, digest: String) -> Option<ImageDescriptor> {
+    let (bytes, _) = document(peers, &digest).await.ok()??;
+    if let Some(list) = super::lists::describe(digest.clone(), &bytes) {
+        return Some(list);
+    }
+    let manifest: ImageManifest = parse(&bytes, "manifest").ok()?;
+    let (config, _) = document(peers, manifest.config().digest().as_ref())
+        .await
+        .ok()??;
+    let media_type = manifest
+        .media_type()
+        .as_ref()
+        .map_or(OCI_MANIFEST, |media| media.as_ref())
+        .to_owned();
+    Some(ImageDescriptor {
+        media_type,
+        digest,
+        size: bytes.len() as u64,
+        platforms: vec![platform_of(&manifest, &config)],
+    })
 }
 
 /// Returns the verified manifest of one image. Of an index, the entry for the requested platform is

@@ -165,51 +165,6 @@ impl Images {
         })
     }
 
-    /// Refuses a tag without a digest in a service if any node has a built or private image of others under that
-    /// tag. A task on that node would run it. [`Self::check_use`] has judged what the managers mean by the tag.
-    pub async fn check_tag(
-        &self,
-        reference: &str,
-        rules: &ImageRules,
-        login: Option<RegistryAuth>,
-    ) -> Result<()> {
-        let is_exact = is_digest(reference) || reference.contains('@');
-        let Some(peers) = self
-            .peers()
-            .filter(|_| !is_exact && !rules.is_granted(reference))
-        else {
-            return Ok(());
-        };
-        let tag = Reference::parse(reference)?.tagged();
-        let mut all = peers.all_named(&tag).await;
-        all.extend(self.named(&tag).map(|(digest, _)| PeerName {
-            digest,
-            is_of_manager: true,
-            provenance: self.provenance(&tag).unwrap_or_default(),
-            is_renamed: self.is_renamed(&tag),
-            ..PeerName::default()
-        }));
-        let (mut closed, open): (Vec<_>, Vec<_>) = all.into_iter().partition(PeerName::is_namesake);
-        // The copy of a manager's image looks like a built image.
-        closed.retain(|named| {
-            let is_original = |it: &PeerName| it.is_of_manager && it.digest == named.digest;
-            !rules.accepts(reference, named.provenance) && !open.iter().any(is_original)
-        });
-        if !closed.is_empty()
-            && rules.may_pull(reference)
-            && let Ok(digest) = self.ask_registry(reference, login).await
-        {
-            closed.retain(|named| named.digest != digest);
-        }
-        match closed.is_empty() {
-            true => Ok(()),
-            false => Err(Error::forbidden(format!(
-                "stack {} cannot use the image {reference} without a digest: a node has another image with this name. Add the digest, or let the client resolve the name",
-                rules.stack
-            ))),
-        }
-    }
-
     /// True if a tag stands for an image that was pulled with a login from other repositories than the tag's.
     pub fn is_renamed(&self, tag: &str) -> bool {
         let is_of_repository = |name: &String| Name::of_image(name) == Name::of_image(tag);
@@ -239,7 +194,7 @@ impl Images {
         let is_pulled_copy =
             self.copied_from(tag).is_some() && self.provenance(tag) == Some(Provenance::Private);
         let is_here = self.find(tag).is_ok_and(|it| {
-            let is_pulled = match it.repo_digests.is_empty() {
+            let is_pulled = match it.is_local() {
                 true => is_pulled_copy,
                 false => it.repo_digests.iter().any(is_of_repository),
             };
@@ -252,7 +207,7 @@ impl Images {
         Some(self.named_at_peers(reference).await?.provenance)
     }
 
-    async fn named_at_peers(&self, reference: &Reference) -> Option<PeerName> {
+    pub(super) async fn named_at_peers(&self, reference: &Reference) -> Option<PeerName> {
         let (peers, name) = (self.peers()?, Reference::parse(&reference.tagged()).ok()?);
         let named = super::origins::resolve(&*peers, &name).await.ok()?;
         let is_meant = (reference.digest.as_ref()).is_none_or(|it| *it == named.digest);

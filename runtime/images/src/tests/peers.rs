@@ -10,6 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::code::CodeRequest;
+use wsw_api::image::Arrival;
 
 /// Fault of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,6 +133,7 @@ async fn copies_an_image_from_a_peer() {
         for (there, here) in same.iter_mut().zip(here.images.list()) {
             (there.tags, there.repo_digests, there.tagged_at) =
                 (here.tags, here.repo_digests, here.tagged_at);
+            there.arrival = Arrival::Copied;
         }
         same
     });
@@ -354,4 +356,16 @@ async fn serves_only_blobs_of_images() {
     ] {
         assert!(images.open_blob(wrong).await.unwrap().is_none(), "{wrong}");
     }
+}
+
+#[tokio::test]
+async fn a_tag_does_not_make_a_copy_this_nodes_own_but_a_load_does() {
+    let (here, _peer, request) = store_with_peer(Fault::None, "hello").await;
+    let copied = here.images.ensure(request.clone()).await.unwrap().image;
+    here.images.tag(&copied, "keep:1").await.unwrap();
+    assert!(!here.images.find(&copied).unwrap().is_local());
+
+    let archive = here.images.save(&["keep:1".into()], None).await.unwrap();
+    here.images.load(archive, None).await.unwrap();
+    assert!(here.reopen().images.find(&copied).unwrap().is_own());
 }

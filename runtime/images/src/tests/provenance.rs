@@ -164,7 +164,13 @@ async fn restored(from: &Store, image: &str, is_old: bool) -> Store {
         std::fs::remove_file(backup.path().join(top.replace(':', "-") + ".json")).unwrap();
     }
     let imported = Box::pin(store.images.import(image, &top, backup.path()));
-    imported.await.unwrap();
+    let had_tag = imported.await.unwrap();
+    let tag = image.split('@').next().unwrap();
+    let means_it = from
+        .images
+        .named(tag)
+        .is_some_and(|(digest, _)| digest == top);
+    assert_eq!(had_tag, means_it && !is_old);
     store.reopen()
 }
 
@@ -179,12 +185,44 @@ async fn a_restored_image_counts_as_pulled_only_if_it_was() {
     for (name, is_pulled) in [(pulled, true), (loaded, false)] {
         let image = format!("{name}@{}", store.images.find(&name).unwrap().digest);
         let new = restored(&store, &image, false).await;
-        new.images.tag(&image, &name).await.unwrap();
-        new.images.end_import(&image).await.unwrap();
-        let digests = new.images.find(&image).unwrap().repo_digests;
-        assert_eq!(!digests.is_empty(), is_pulled, "{name}");
+        for tag in [name.as_str(), "second:1"] {
+            new.images.tag(&image, tag).await.unwrap();
+            assert_eq!(new.images.find(tag).unwrap().is_own(), !is_pulled, "{tag}");
+        }
+        let saved_again = !new.images.is_at_registry(&image, None).await;
+        assert_eq!(saved_again, !is_pulled, "{name}");
         assert!(is_usable(&new, &image, "none").await, "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_copy_counts_as_pulled_once_its_registry_has_given_it() {
+    let (store, registry) = (Store::new(), FakeRegistry::start().await);
+    registry.offer(&module("m"), Response::Send);
+    let digest = registry.pull(&store, None).await.unwrap();
+    let name = format!("127.0.0.1:{}/app:1", registry.port);
+    let image = format!("{name}@{digest}");
+
+    let new = restored(&store, &image, true).await;
+    new.images.tag(&image, &name).await.unwrap();
+    assert!(new.images.find(&name).unwrap().is_own());
+    registry.pull(&new, None).await.unwrap();
+    assert!(new.reopen().images.find(&name).unwrap().is_pulled());
+}
+
+#[tokio::test]
+async fn a_pulled_image_under_a_new_name_is_saved() {
+    let (store, registry) = (Store::new(), FakeRegistry::start().await);
+    registry.offer(&module("m"), Response::Send);
+    let digest = registry.pull(&store, None).await.unwrap();
+    // No registry listens at the second one.
+    let (pulled, renamed) = (
+        format!("127.0.0.1:{}/app:1", registry.port),
+        "127.0.0.1:1/app:1",
+    );
+    store.images.tag(&digest, renamed).await.unwrap();
+    assert!(store.images.is_at_registry(&pulled, None).await);
+    assert!(!store.images.is_at_registry(renamed, None).await);
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use super::fake_registry::{FakeRegistry, Response, status};
 use crate::blobs::digest_of;
 use crate::fixture::*;
 use crate::notes::Note;
-use crate::{CodeAnswer, NewImage, PeerBlob, PeerName, Peers, PullRequest};
+use crate::{CodeAnswer, PeerBlob, PeerName, Peers, PullRequest};
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -60,6 +60,7 @@ impl Peers for Swarm {
             is_of_manager: true,
             provenance: self.other.images.provenance(name).unwrap_or_default(),
             is_renamed: self.other.images.is_renamed(name),
+            is_own: self.other.images.find(name).is_ok_and(|it| it.is_own()),
             ..PeerName::default()
         })
     }
@@ -378,34 +379,6 @@ async fn an_own_entry_opens_no_other_repository_to_its_index() {
         let reference = format!("127.0.0.1:{}/{repository}@{digest}", registry.port);
         let checked = store.images.check_use(&reference, &rules, async { None });
         assert_eq!(Box::pin(checked).await.is_ok(), is_usable, "{reference}");
-    }
-}
-
-#[tokio::test]
-async fn a_service_needs_a_digest_if_a_node_has_a_closed_image_under_its_tag() {
-    let [parts, _] = Parts::of_both_kinds();
-    let (there, (registry, _)) = (Store::new(), parts.registry().await);
-    let name = |repository: &str| format!("127.0.0.1:{}/{repository}:1", registry.port);
-    let private = registry.pull(&there, LOGIN).await.unwrap();
-    there.images.tag(&private, &name("renamed")).await.unwrap();
-    load_for(&there, "amd64", &name("loaded")).await;
-    let built = NewImage {
-        config: json!({"architecture": "amd64", "os": "linux"}),
-        names: vec![name("built")],
-        ..NewImage::default()
-    };
-    Box::pin(there.images.assemble(built)).await.unwrap();
-
-    let (here, rules) = (guarded(there), rules_of_shop());
-    for (reference, is_usable) in [
-        (name("app"), true),
-        (name("loaded"), true),
-        (name("built"), false),
-        (name("renamed"), false),
-        (format!("{}@{private}", name("built")), true),
-    ] {
-        let checked = Box::pin(here.images.check_tag(&reference, &rules, None)).await;
-        assert_eq!(checked.is_ok(), is_usable, "{reference}");
     }
 }
 

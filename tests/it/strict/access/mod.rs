@@ -3,6 +3,7 @@
 mod audit;
 mod clients;
 mod grants;
+mod images;
 mod login;
 mod paths;
 mod routes;

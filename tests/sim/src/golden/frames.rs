@@ -279,6 +279,7 @@ pub(super) fn others() -> Vec<Form> {
                 tagged_at: Time(7),
                 provenance: None,
                 is_renamed: false,
+                is_own: false,
             },
         ),
         form(How::Named, "relay.opening", &opening),

@@ -247,7 +247,7 @@ fn backups() -> Vec<Form> {
         since: Some(Time(1)),
         running: Some(Backup {
             owner: None,
-            before_in: None,
+            hooks: Vec::new(),
             id,
             at: Time(4),
             repository: repository(),

@@ -5,10 +5,12 @@
 
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::routes::service_images::{Admission, add_digest};
 use crate::routes::{ownership, services};
 use futures_util::{StreamExt, stream};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use wsw_api::access::Name;
 use wsw_api::host_labels;
 use wsw_api::image::ImageDescriptor;
 use wsw_api::reference::name_and_digest;
@@ -45,10 +47,11 @@ async fn unchanged<'a>(
     if running == image && image.contains('@') {
         return Some(current);
     }
-    let here = call.backend.image(image).await;
-    let is_local = here.is_ok_and(|it| it.repo_digests.is_empty());
     let is_same = name_and_digest(running).0 == image;
-    (is_same && (service.unbuilt() || !(service.pull() || is_local))).then_some(current)
+    let is_kept = is_same
+        && (service.unbuilt()
+            || !(service.pull() || call.backend.image_own(image).await.is_some()));
+    is_kept.then_some(current)
 }
 
 /// Adds digests and platforms to the services. Returns warnings.
@@ -62,8 +65,16 @@ pub(super) async fn pin(
     let rules = stack.map(|stack| wsw_planner::access::image_rules(view, stack));
     // With its digest, a part of another image's ID would pass the check of grants.
     let is_refused = |image: &str| rules.as_ref().is_some_and(|it| it.missing(image).is_some());
-    for service in request.services.iter_mut().flatten() {
-        match unchanged(call, view, service).await {
+    let checks = request
+        .services()
+        .iter()
+        .map(|it| unchanged(call, view, it));
+    let kept: Vec<_> = stream::iter(Vec::from_iter(checks))
+        .buffered(LOOKUPS)
+        .collect()
+        .await;
+    for (service, current) in request.services.iter_mut().flatten().zip(kept) {
+        match current {
             Some(current) => set(
                 service,
                 current.container.image.clone(),
@@ -105,6 +116,48 @@ pub(super) async fn pin(
     let warnings =
         missing().map(|error| format!("each node has to find an image by its name: {error}"));
     Ok(warnings.collect())
+}
+
+/// Adds digests to the images that the services of a user mount.
+pub(super) async fn pin_mounts(call: &Call, view: &Store, request: &mut ReleaseRequest) {
+    let Some(admission) = Admission::new(call, view, &call.name) else {
+        return;
+    };
+    for service in request.services.iter_mut().flatten() {
+        let (name, pulls) = (service.spec().name(), service.pull());
+        let current = view.service_by_name(name).map(|it| &it.spec);
+        let known = current.map(|it| admission.known(it)).unwrap_or_default();
+        let running = current.map(|it| host_labels::images(&it.task.container));
+        let login = admission.login(name, auth(service));
+
+        let task = service.spec.as_mut().and_then(|it| it.task.as_mut());
+        let labels = task.and_then(|it| it.container.as_mut()?.labels.as_mut());
+        for (name, value) in labels.into_iter().flatten() {
+            let tag = host_labels::mounted_image(name, value);
+            let Some(tag) = tag.filter(|it| admission.needs_digest(it, &known)) else {
+                continue;
+            };
+            let kept = running
+                .iter()
+                .flatten()
+                .skip(1)
+                .map(|it| name_and_digest(it));
+            let kept = kept
+                .filter(|(name, _)| *name == tag && !pulls)
+                .map(|(_, digest)| digest)
+                .next();
+            // A dry run comes before the builds, and no registry is to be asked for their images.
+            let may_be_unbuilt =
+                call.query.flag("dryRun") && Name::of_image(&tag).has_prefix(&call.name);
+            let digest = match (call.backend.image_own(&tag).await, kept) {
+                (Some(own), _) => Some(own.digest),
+                (None, Some(kept)) => Some(kept.to_owned()),
+                (None, None) if may_be_unbuilt => None,
+                (None, None) => admission.digest(&tag, login.clone()).await,
+            };
+            add_digest(value, &tag, digest);
+        }
+    }
 }
 
 /// Returns what the images and the request say about the data of each service, by its name.
@@ -191,7 +244,10 @@ pub(super) async fn check_use(
                 .all(is_pinned)
         });
     }
-    ownership::check_images(call, view, &call.name, specs).await
+    match Admission::new(call, view, &call.name) {
+        Some(admission) => Ok(admission.check(specs).await?),
+        None => Ok(()),
+    }
 }
 
 /// Checks new WebAssembly images as `service create` does. Returns warnings.

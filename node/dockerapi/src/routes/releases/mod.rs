@@ -110,6 +110,7 @@ pub async fn create(mut call: Call) -> Answer {
     let view = call.backend.view().await?;
     let number = release::next_number(&view, &call.name)?;
     let mut warnings = images::pin(&call, &view, &mut request).await?;
+    images::pin_mounts(&call, &view, &mut request).await;
     let hints = images::hints(&call, &view, &request, &mut warnings).await;
     let trial = Trial::run(&call, &view, (&request, &hints)).await?;
     if call.restricted().is_some() {

@@ -1,0 +1,92 @@
+//! Images that were built or loaded in the swarm, while a registry has another image with the same tag.
+
+use crate::harness::project::Project;
+use crate::harness::{Managers, Node, Registry, guest, load_everywhere, require};
+
+fn image_of(node: &Node, service: &str) -> String {
+    let spec = &node.json(&format!("/services/{service}"))["Spec"];
+    let image = &spec["TaskTemplate"]["ContainerSpec"]["Image"];
+    image.as_str().unwrap().to_owned()
+}
+
+/// Loads a guest under a tag, and returns `TAG@DIGEST`.
+fn load(node: &Node, tag: &str, name: &str) -> String {
+    load_everywhere([node], name, &guest(name));
+    node.line(&format!("tag {name} {tag}")).ok();
+    let id = node
+        .line(&format!("image inspect -f {{{{.Id}}}} {tag}"))
+        .ok();
+    format!("{tag}@{}", id.trim())
+}
+
+#[test]
+fn each_manager_takes_the_image_that_one_has_loaded() {
+    require!(Registry::PROGRAM);
+    let (managers, registry) = (Managers::of(2), Registry::start());
+    let (first, second) = (&managers.nodes[0], &managers.nodes[1]);
+    registry.artifact("app", "1", &guest("sum"));
+    let tag = format!("{}/app:1", registry.host());
+    let loaded = load(first, &tag, "tick");
+
+    second
+        .line(&format!("service create -d --name app {tag}"))
+        .ok();
+    assert_eq!(image_of(second, "app"), loaded);
+
+    let project = Project::new(&format!(
+        "services: {{web: {{image: '{tag}', deploy: *fast}}}}"
+    ));
+    project.deploy(second).ok();
+    assert_eq!(image_of(second, "app_web"), loaded);
+    let newer = load(first, &tag, "lab_http");
+    project.deploy(second).ok();
+    assert_eq!(image_of(second, "app_web"), newer);
+
+    project.write("Dockerfile", format!("FROM {tag}\nLABEL a=b\n"));
+    let build = format!("build -q --platform wasi/wasm {}", project.path().display());
+    let base = "FROM scratch\nCOPY app.wasm /\nENTRYPOINT [\"/app.wasm\"]\n";
+    project.write("base/Dockerfile", base);
+    project.write("base/app.wasm", std::fs::read(guest("tick")).unwrap());
+    first.line(&format!("{build}/base -t {tag}")).ok();
+    second.line(&build).ok();
+    assert_eq!(registry.requests("GET /v2/app/"), 0);
+}
+
+#[test]
+fn a_service_keeps_its_image_while_the_manager_with_the_tag_is_away() {
+    require!(Registry::PROGRAM);
+    let (mut managers, registry) = (Managers::of(3), Registry::start());
+    registry.artifact("app", "1", &guest("sum"));
+    let tag = format!("{}/app:1", registry.host());
+    let loaded = load(&managers.nodes[2], &tag, "tick");
+    let create = format!(
+        "service create -d --name app --constraint node.id=={}",
+        managers.ids[1]
+    );
+    managers.nodes[0].line(&format!("{create} {tag}")).ok();
+    managers.nodes[0].wait_running("app", 1);
+
+    managers.nodes[2].kill();
+    let first = &managers.nodes[0];
+    first
+        .line(&format!("service update -d --image {tag} app"))
+        .ok();
+    assert_eq!(image_of(first, "app"), loaded);
+}
+
+#[test]
+fn an_image_that_is_never_pulled_stays() {
+    require!(Registry::PROGRAM);
+    let (node, registry) = (Node::swarm(), Registry::start());
+    let pulled = registry.artifact("app", "1", &guest("tick"));
+    let tag = format!("{}/app:1", registry.host());
+    node.line(&format!("pull {tag}")).ok();
+    registry.artifact("app", "1", &guest("sum"));
+
+    let service = format!("{{image: '{tag}', pull_policy: never, deploy: *fast}}");
+    Project::new(&format!("services: {{web: {service}}}"))
+        .deploy(&node)
+        .ok();
+    let digest = pulled["digest"].as_str().unwrap();
+    assert_eq!(image_of(&node, "app_web"), format!("{tag}@{digest}"));
+}
