@@ -22,7 +22,7 @@ use std::time::Duration;
 use wsw_api::code::CodeRequest;
 use wsw_api::join::{BlobAnswer, BlobRequest, MAX_BLOB_FRAME};
 use wsw_api::spec::NodeRole;
-use wsw_api::{NodeId, ServiceId, Time};
+use wsw_api::{NodeId, ServiceId};
 use wsw_images::{CodeAnswer, PeerBlob, PeerName, Peers, Silent};
 use wsw_ingress::relay::Relay;
 use wsw_net::{Connection, Error, ExpectedPeer, FrameReceiver, FrameSender, Protocol, RecvStream};
@@ -52,9 +52,6 @@ pub struct PeerImages {
     /// Node that is always queried for blobs.
     pub preferred: Option<NodeId>,
 }
-
-/// The image that a node has under a name, with the time at which it got the name.
-type Named = (Time, PeerName);
 
 /// A node that may have a blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -199,8 +196,8 @@ impl PeerImages {
         })
     }
 
-    /// Queries a node for the image with a name: its digest, and the time when it was tagged.
-    async fn query_name(&self, source: Source, name: &str) -> Result<Option<Named>, Silent> {
+    /// Queries a node for the image with a name.
+    async fn query_name(&self, source: Source, name: &str) -> Result<Option<PeerName>, Silent> {
         let asked = async {
             let connection = self
                 .network
@@ -224,23 +221,21 @@ impl PeerImages {
                     // A manager of version 0.4.0 gives no time for a name that it has from a worker.
                     let is_of_manager = source.role == NodeRole::Manager && tagged_at.0 > 0;
                     let from = source.name();
-                    Some(Some((
-                        tagged_at,
-                        PeerName {
-                            digest,
-                            from,
-                            is_of_manager,
-                            provenance: provenance.unwrap_or_default(),
-                            is_renamed,
-                            is_own,
-                        },
-                    )))
+                    Some(Some(PeerName {
+                        digest,
+                        from,
+                        is_of_manager,
+                        provenance: provenance.unwrap_or_default(),
+                        is_renamed,
+                        is_own,
+                        named_at: tagged_at,
+                    }))
                 }
                 _ => Some(None),
             }
         };
         let answer = tokio::time::timeout(QUERY_TIMEOUT, asked).await;
-        answer.ok().flatten().ok_or(Silent)
+        answer.ok().flatten().ok_or_else(Silent::default)
     }
 
     /// The same for several nodes.
@@ -248,7 +243,7 @@ impl PeerImages {
         &self,
         group: Vec<Source>,
         name: &str,
-    ) -> Vec<Result<Option<Named>, Silent>> {
+    ) -> Vec<Result<Option<PeerName>, Silent>> {
         let query = |source| -> BoxFuture<'_, _> { Box::pin(self.query_name(source, name)) };
         let queries = group.into_iter().map(query).collect::<Vec<_>>();
         futures_util::stream::iter(queries)
@@ -266,9 +261,10 @@ impl PeerImages {
         let answers = self.query_names(group, name).await;
         let is_complete = answers.iter().all(Result::is_ok);
         let found = answers.into_iter().flatten().flatten();
-        match found.max_by_key(|(time, named)| (*time, named.digest.clone())) {
-            Some((_, named)) => Ok(Some(named)),
-            None => is_complete.then_some(None).ok_or(Silent),
+        let latest = found.max_by_key(|it| (it.named_at, it.digest.clone()));
+        match is_complete {
+            true => Ok(latest),
+            false => Err(Silent { latest }),
         }
     }
 
@@ -350,7 +346,8 @@ impl Peers for PeerImages {
             managers,
             workers.into_iter().take(MAX_NAMED_WORKERS).collect(),
         ] {
-            if let Ok(Some(named)) = self.query_latest(group, name).await {
+            let answer = self.query_latest(group, name).await;
+            if let Some(named) = answer.unwrap_or_else(|silent| silent.latest) {
                 return Some(named);
             }
         }
@@ -367,19 +364,19 @@ impl Peers for PeerImages {
             it.role == NodeRole::Manager && it.node.is_none_or(|id| !down.contains(&id))
         });
         match self.query_latest(managers, name).await? {
-            None if !down.is_empty() => Err(Silent),
-            latest => Ok(latest),
+            latest if down.is_empty() => Ok(latest),
+            latest => Err(Silent { latest }),
         }
     }
 
     async fn all_named(&self, name: &str) -> Vec<PeerName> {
         let found = self.query_names(self.known(), name).await.into_iter();
-        found.flatten().flatten().map(|(_, named)| named).collect()
+        found.flatten().flatten().collect()
     }
 
     async fn named_at(&self, node: NodeId, name: &str) -> Option<PeerName> {
         let source = self.known().into_iter().find(|it| it.node == Some(node))?;
-        Some(self.query_name(source, name).await.ok()??.1)
+        self.query_name(source, name).await.ok()?
     }
 
     /// Asks all managers for existing code at once, then one after the other to compile the module.

@@ -136,7 +136,7 @@ async fn name(server: &BlobServer, send: SendStream, name: &str) -> Result<(), E
             tagged_at,
             provenance: server.images.provenance(name),
             is_renamed: server.images.is_renamed(name),
-            is_own: server.images.find(name).is_ok_and(|it| it.is_own()),
+            is_own: server.images.decides_tag(name),
         });
     let mut answer = FrameSender::<BlobAnswer>::new(send, MAX_BLOB_FRAME);
     answer.send(&found.unwrap_or(BlobAnswer::Missing)).await?;

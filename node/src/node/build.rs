@@ -193,11 +193,15 @@ impl Host for BuildHost {
     }
 
     async fn exact_name(&self, name: &str, platform: &Platform) -> Option<String> {
-        self.runtime.images().resolve(name).err()?;
-        let own = self.node.upgrade()?.own_image(name).await.ok()??;
+        let own = self
+            .node
+            .upgrade()?
+            .own_image_of_managers(name)
+            .await
+            .ok()??;
         let mut platforms = own.platforms.iter();
         let is_fit = platforms.any(|it| fits(&format!("{}/{}", it.os, it.architecture), platform));
-        (is_fit && !name.contains('@')).then(|| format!("{name}@{}", own.digest))
+        is_fit.then(|| format!("{name}@{}", own.digest))
     }
 
     async fn base(
@@ -237,9 +241,19 @@ impl Host for BuildHost {
         options: &Options,
         client: &Arc<dyn Client>,
     ) -> Result<(), Error> {
+        let node = self.node.upgrade();
+        let node = node.ok_or_else(|| Error::Failed("the daemon is stopping".into()))?;
+        if !options.pull
+            && node
+                .own_image_of_managers(name)
+                .await
+                .is_err_and(|it| it.latest.is_some())
+        {
+            return Err(Error::Failed(format!(
+                "{name} was built or loaded on another manager, and one that does not answer may have a newer image; wait for it, add the digest to the name, or load the image on this node"
+            )));
+        }
         let Some(rules) = options.rules.as_ref().map(|it| &it.images) else {
-            let node = self.node.upgrade();
-            let node = node.ok_or_else(|| Error::Failed("the daemon is stopping".into()))?;
             let checked = node.check_meant(options.stack(), &Name::of_image(name));
             return checked.map_err(failed);
         };

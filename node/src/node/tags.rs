@@ -1,15 +1,15 @@
 //! What the tag of an image means.
 //!
 //! The order is: an image that was built or loaded on this node, such an image of another manager, the registry's,
-//! and one that a node has pulled earlier.
-//! Invariant: a registry's image does not replace a running one only because the manager with the tag is away.
+//! and one that a node has pulled earlier. Once an image is pushed, the registry's comes first.
+//! Invariant: no other image replaces a running one only because the manager with the tag is away.
 
 use super::Node;
 use std::time::Duration;
 use wsw_api::image::{Image, ImageDescriptor};
 use wsw_api::reference::{Reference, familiar, name_and_digest, repository};
 use wsw_api::registry::RegistryAuth;
-use wsw_api::{Class, Result, host_labels};
+use wsw_api::{Class, Result, Time, host_labels};
 use wsw_dockerapi::image_store::Lookup;
 use wsw_images::Silent;
 
@@ -23,7 +23,15 @@ impl Node {
         let (images, reference) = (self.runtime.images(), lookup.reference());
         let of_swarm = self.own_image(reference).await;
         if let Ok(Some(own)) = of_swarm {
-            return Ok(own);
+            let may_be_outdated = images.is_pushed(reference) && !lookup.prefers_own;
+            return Ok(match may_be_outdated {
+                true => {
+                    let look = Box::pin(images.look(reference, lookup.login()));
+                    let answer = tokio::time::timeout(PEER_FALLBACK_DELAY, look).await;
+                    answer.ok().and_then(Result::ok).unwrap_or(own)
+                }
+                false => own,
+            });
         }
         let here = images.resolve(reference).ok();
         match &here {
@@ -51,33 +59,63 @@ impl Node {
         if let Ok(here) = images.resolve(tag) {
             return Ok(here.is_local().then(|| here.descriptor()));
         }
+        let latest = match self.own_image_of_managers(tag).await {
+            Err(Silent {
+                latest: Some(latest),
+            }) => latest,
+            answer => return answer,
+        };
+        // The service may have its image from the manager that is away.
+        let digest = match self.running_image(tag) {
+            Some((updated_at, image)) if updated_at > latest.named_at => {
+                name_and_digest(&image).1.to_owned()
+            }
+            _ => latest.digest,
+        };
+        let described = images.look_at_digest(&digest).await;
+        described.map(Some).ok_or_else(Silent::default)
+    }
+
+    /// Describes the image that another manager has built or loaded under a tag that this node lacks.
+    pub(crate) async fn own_image_of_managers(
+        &self,
+        tag: &str,
+    ) -> Result<Option<ImageDescriptor>, Silent> {
         let view = self.manager().map(|it| it.store()).unwrap_or_default();
         let managers = view.managers().map(|it| it.id);
         let down = Vec::from_iter(managers.filter(|id| view.is_down(id)));
-        Box::pin(images.look_at_own_of_managers(tag, &down)).await
+        Box::pin(self.runtime.images().look_at_own_of_managers(tag, &down)).await
     }
 
-    /// Describes the image that a service runs under a tag, if the registry has never had it.
-    async fn running_own_image(
-        &self,
-        lookup: &Lookup,
-        of_registry: &Result<ImageDescriptor>,
-    ) -> Option<ImageDescriptor> {
-        let (images, view) = (self.runtime.images(), self.manager().ok()?.store());
-        let tag = Reference::parse(lookup.reference()).ok()?.tagged();
+    /// Returns `TAG@DIGEST` of the service with this tag that has changed last, and the time of that change.
+    fn running_image(&self, tag: &str) -> Option<(Time, String)> {
+        let (view, tag) = (
+            self.manager().ok()?.store(),
+            Reference::parse(tag).ok()?.tagged(),
+        );
         let has_tag = |image: &String| {
             Reference::parse(image)
                 .is_ok_and(|it| it.tag.is_some() && it.digest.is_some() && it.tagged() == tag)
         };
         let named = view.services().filter_map(|service| {
-            let image = host_labels::images(&service.spec.task.container)
-                .into_iter()
-                .find(has_tag)?;
-            Some((service.meta.version, image))
+            let images = host_labels::images(&service.spec.task.container);
+            Some((service.meta, images.into_iter().find(has_tag)?))
         });
-        let (_, running) = named.max()?;
-        let (_, digest) = name_and_digest(&running);
+        let (meta, image) = named.max_by_key(|(meta, _)| meta.version)?;
+        Some((meta.updated_at, image))
+    }
 
+    /// Describes the image that a service runs under a tag, if the registry does not have it.
+    async fn running_own_image(
+        &self,
+        lookup: &Lookup,
+        of_registry: &Result<ImageDescriptor>,
+    ) -> Option<ImageDescriptor> {
+        let (images, (_, running)) = (
+            self.runtime.images(),
+            self.running_image(lookup.reference())?,
+        );
+        let (_, digest) = name_and_digest(&running);
         if let Ok(found) = of_registry {
             let is_missing = async || {
                 let answer = images.look(&running, lookup.login()).await;

@@ -25,6 +25,10 @@ const EXIT_INTERVAL: Duration = Duration::from_millis(50);
 const STRICT_SHELL: &str = r#"for shell in /bin/sh /bin/bash; do
   "$shell" -o pipefail -c : 2>/dev/null && exec "$shell" -o pipefail -c "$1"
 done
+case $1 in *[!\|]\|[!\|]*)
+  echo "a pipeline needs bash, or an sh with the option pipefail; write the dump to a file first" >&2
+  exit 2
+esac
 exec /bin/sh -c "$1""#;
 
 #[derive(Serialize, Deserialize)]

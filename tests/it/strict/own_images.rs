@@ -58,7 +58,11 @@ fn a_service_keeps_its_image_while_the_manager_with_the_tag_is_away() {
     let (mut managers, registry) = (Managers::of(3), Registry::start());
     registry.artifact("app", "1", &guest("sum"));
     let tag = format!("{}/app:1", registry.host());
-    let loaded = load(&managers.nodes[2], &tag, "tick");
+    let on_both = format!("{}/both:1", registry.host());
+    load(&managers.nodes[1], &on_both, "sum");
+    let [loaded, newer] = [&tag, &on_both].map(|it| load(&managers.nodes[2], it, "tick"));
+    let create = format!("service create -d --name both --replicas 0 {on_both}");
+    managers.nodes[0].line(&create).ok();
     let create = format!(
         "service create -d --name app --constraint node.id=={}",
         managers.ids[1]
@@ -68,10 +72,39 @@ fn a_service_keeps_its_image_while_the_manager_with_the_tag_is_away() {
 
     managers.nodes[2].kill();
     let first = &managers.nodes[0];
-    first
-        .line(&format!("service update -d --image {tag} app"))
+    for (service, tag, expected) in [("app", &tag, loaded), ("both", &on_both, newer)] {
+        first
+            .line(&format!("service update -d --image {tag} {service}"))
+            .ok();
+        assert_eq!(image_of(first, service), expected);
+    }
+    let project = Project::new("");
+    project.write("Dockerfile", format!("FROM {on_both}\n"));
+    let build = format!("build -q --platform wasi/wasm {}", project.path().display());
+    let refusal = first.line(&build).failed();
+    assert!(refusal.contains("may have a newer image"), "{refusal}");
+}
+
+#[test]
+fn a_later_push_replaces_an_image_that_was_pushed() {
+    require!(Registry::PROGRAM);
+    let (node, registry) = (Node::swarm(), Registry::start());
+    let tag = format!("{}/app:1", registry.host());
+    let loaded = load(&node, &tag, "tick");
+    node.line(&format!("push {tag}")).ok();
+    node.line(&format!("service create -d --name app --replicas 0 {tag}"))
         .ok();
-    assert_eq!(image_of(first, "app"), loaded);
+    assert_eq!(image_of(&node, "app"), loaded);
+
+    let update = format!("service update -d --image {tag} app");
+    let later = registry.artifact("app", "1", &guest("sum"));
+    node.line(&update).ok();
+    let digest = later["digest"].as_str().unwrap();
+    assert_eq!(image_of(&node, "app"), format!("{tag}@{digest}"));
+
+    load(&node, &tag, "tick");
+    node.line(&update).ok();
+    assert_eq!(image_of(&node, "app"), loaded);
 }
 
 #[test]

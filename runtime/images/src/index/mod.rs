@@ -51,6 +51,9 @@ struct Record {
     /// When it got each of its full names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     named_at: BTreeMap<String, Time>,
+    /// Full names under which it was pushed after it last got them.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pushed: BTreeSet<String>,
 }
 
 impl Record {
@@ -151,6 +154,7 @@ impl Index {
             builders: BTreeSet::new(),
             repositories: BTreeSet::new(),
             named_at: BTreeMap::new(),
+            pushed: BTreeSet::new(),
         };
         let digest = record.image.digest.clone();
         if let Some(known) = self.images.get(&digest) {
@@ -166,6 +170,7 @@ impl Index {
             record.builders.clone_from(&known.builders);
             record.repositories.clone_from(&known.repositories);
             record.named_at.clone_from(&known.named_at);
+            record.pushed.clone_from(&known.pushed);
         }
         names
             .iter()

@@ -36,8 +36,20 @@ impl Index {
         if let Some(record) = self.record_mut(digest) {
             let at = record.image.tagged_at.unwrap_or_default();
             record.named_at.insert(name.clone(), at);
+            record.pushed.remove(&name);
         }
         self.names.insert(name, digest.to_owned());
+    }
+
+    pub(crate) fn set_pushed(&mut self, digest: &str, name: String) {
+        if let Some(record) = self.record_mut(digest) {
+            record.pushed.insert(name);
+        }
+    }
+
+    pub(crate) fn is_pushed(&self, name: &str) -> bool {
+        let record = self.names.get(name).and_then(|it| self.images.get(it));
+        record.is_some_and(|it| it.pushed.contains(name))
     }
 
     pub(crate) fn remember_repository(&mut self, digest: &str, reference: &str) {

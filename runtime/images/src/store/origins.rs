@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use wsw_api::access::Provenance;
 use wsw_api::image::{Image, ImageDescriptor};
 use wsw_api::reference::{Reference, is_digest};
-use wsw_api::{NodeId, ServiceId};
+use wsw_api::{NodeId, ServiceId, Time};
 
 /// Nodes whose image is taken by its name when the registry fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +36,10 @@ pub struct PeerName {
     pub provenance: Provenance,
     /// What [`Images::is_renamed`] says on that node.
     pub is_renamed: bool,
-    /// What [`Image::is_own`] says on that node.
+    /// What [`Images::decides_tag`] says on that node.
     pub is_own: bool,
+    /// When the image got the name, by the clock of that node.
+    pub named_at: Time,
 }
 
 impl PeerName {
@@ -50,8 +52,11 @@ impl PeerName {
 }
 
 /// A manager that may have a name has not answered.
-#[derive(Debug, Clone, Copy)]
-pub struct Silent;
+#[derive(Debug, Clone, Default)]
+pub struct Silent {
+    /// The answer of the others, which may be outdated.
+    pub latest: Option<PeerName>,
+}
 
 /// Why other nodes have no image for a name.
 #[derive(Debug, Default)]
@@ -99,14 +104,28 @@ impl Images {
         let Some((name, peers)) = name.zip(self.peers()) else {
             return Ok(None);
         };
-        let named = peers.named_by_managers(&name.tagged(), down).await?;
-        match named.filter(|it| it.is_of_manager && it.is_own && is_digest(&it.digest)) {
-            Some(named) => describe(&*peers, named.digest)
-                .await
-                .map(Some)
-                .ok_or(Silent),
-            None => Ok(None),
+        let is_own = |it: &PeerName| it.is_of_manager && it.is_own && is_digest(&it.digest);
+        match peers.named_by_managers(&name.tagged(), down).await {
+            Ok(Some(named)) if is_own(&named) => {
+                let described = describe(&*peers, named.digest).await;
+                described.map(Some).ok_or_else(Silent::default)
+            }
+            Ok(_) => Ok(None),
+            Err(Silent { latest }) => Err(Silent {
+                latest: latest.filter(is_own),
+            }),
         }
+    }
+
+    /// True if a tag stands for an image that was built or loaded here, and not pushed since.
+    pub fn decides_tag(&self, tag: &str) -> bool {
+        self.find(tag).is_ok_and(|it| it.is_own()) && !self.is_pushed(tag)
+    }
+
+    /// True if this node has pushed a tag since it last gave it. Another image in the registry is then a later one.
+    pub fn is_pushed(&self, tag: &str) -> bool {
+        let name = Reference::parse(tag).ok().filter(|it| it.digest.is_none());
+        name.is_some_and(|it| self.snapshot().is_pushed(&it.tagged()))
     }
 
     /// Describes an image that this node or another one has, by its digest.

@@ -58,9 +58,14 @@ impl Images {
                 self.send(&by_digest, auth, &self.blob(&image).await?, sink)
                     .await?;
             }
-            let digest = list.unwrap_or(digest);
+            let (image, digest) = (digest.clone(), list.unwrap_or(digest));
             let bytes = self.blob(&digest).await?;
             self.send(&reference, auth, &bytes, sink).await?;
+            let recorded = self.keep(move |index| {
+                index.set_pushed(&image, name);
+                Ok(())
+            });
+            recorded.await?;
             let tag = reference.tag.as_deref().unwrap_or(DEFAULT_TAG);
             sink.message("", format!("{tag}: digest: {digest} size: {}", bytes.len()))
                 .await;

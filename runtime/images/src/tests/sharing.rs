@@ -60,7 +60,7 @@ impl Peers for Swarm {
             is_of_manager: true,
             provenance: self.other.images.provenance(name).unwrap_or_default(),
             is_renamed: self.other.images.is_renamed(name),
-            is_own: self.other.images.find(name).is_ok_and(|it| it.is_own()),
+            is_own: self.other.images.decides_tag(name),
             ..PeerName::default()
         })
     }

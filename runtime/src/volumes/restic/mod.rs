@@ -41,6 +41,12 @@ struct Status {
     snapshot_id: Option<String>,
 }
 
+/// Error of a command with `--json`, from version 0.18 on.
+#[derive(Deserialize)]
+struct Exit {
+    message: String,
+}
+
 /// Output of `stats --json`.
 #[derive(Deserialize)]
 struct Statistics {
@@ -342,6 +348,8 @@ impl Restic {
         })?;
         let mut errors = VecDeque::new();
         let remember = |line: &str| {
+            let exit = serde_json::from_str::<Exit>(line).ok();
+            let line = exit.as_ref().map_or(line, |it| it.message.trim());
             let line = relay
                 .as_ref()
                 .map_or(line.to_owned(), |it| it.with_server(line));

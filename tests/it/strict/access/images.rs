@@ -2,7 +2,7 @@
 
 use super::{Team, deploy};
 use crate::harness::gateway::Kind;
-use crate::harness::{for_each_kind, overlay::tun, require};
+use crate::harness::{for_each_kind, overlay::tun, require, run};
 
 for_each_kind!(a_service_keeps_the_image_that_was_checked);
 
@@ -39,10 +39,8 @@ fn a_service_keeps_the_image_that_was_checked(kind: Kind) {
 
     if kind == Kind::Container {
         let label = "wsw.image-mount./x";
-        ana.wsw(&format!(
-            "service update -d --container-label-add '{label}={tag} bin' shop_plain"
-        ))
-        .ok();
+        let mut update = ana.command("service update -d shop_plain --container-label-add");
+        run(update.arg(format!("{label}={tag} bin"))).ok();
         assert_eq!(
             container("shop_plain")["Labels"][label],
             format!("{exact} bin")
