@@ -145,7 +145,7 @@ impl Call {
             return Lookup::permit(None, image, false, login);
         };
         let whole = self.backend.view().await?;
-        let is_local = (self.backend.image(image).await).is_ok_and(|it| it.is_local());
+        let is_local = (self.backend.image(image).await).is_ok_and(|it| it.is_own());
         Lookup::permit(Some((user, &whole)), image, is_local, login)
     }
 

@@ -65,6 +65,10 @@ pub trait ImageStore: Send + Sync + 'static {
         let here = self.image(tag).await.ok()?;
         here.is_local().then(|| here.descriptor())
     }
+    /// Fails if a manager that does not answer may have the image of a tag.
+    async fn image_check_managers(&self, _tag: &str) -> Result<()> {
+        Ok(())
+    }
     /// Returns the paths that a container image declares as volumes, without pulling it.
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {
         Ok(self.image(lookup.reference()).await?.volumes)

@@ -292,6 +292,11 @@ impl ImageStore for DaemonBackend {
         self.node.own_image(tag).await.ok()?
     }
 
+    async fn image_check_managers(&self, tag: &str) -> Result<()> {
+        let own = self.node.own_image(tag).await;
+        own.map(drop).map_err(|_| crate::node::tags::away(tag))
+    }
+
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {
         let (reference, auth) = (lookup.reference(), lookup.login().cloned());
         self.store().declared_volumes(reference, auth).await

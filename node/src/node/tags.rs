@@ -2,37 +2,47 @@
 //!
 //! The order is: an image that was built or loaded on this node, such an image of another manager, the registry's,
 //! and one that a node has pulled earlier. Once an image is pushed, the registry's comes first.
-//! Invariant: no other image replaces a running one only because the manager with the tag is away.
+//!
+//! A manager or a registry that does not answer may have the newest image. If a service runs another one than those
+//! that are left, the tag has no meaning for now, and the callers keep what runs.
+//! Invariant: a service never gives a tag its meaning, because a user can write any digest behind any tag.
 
 use super::Node;
+use std::collections::BTreeMap;
 use std::time::Duration;
 use wsw_api::image::{Image, ImageDescriptor};
 use wsw_api::reference::{Reference, familiar, name_and_digest, repository};
 use wsw_api::registry::RegistryAuth;
-use wsw_api::{Class, Result, Time, host_labels};
+use wsw_api::{Class, Error, Result, Time, host_labels};
 use wsw_dockerapi::image_store::Lookup;
 use wsw_images::Silent;
 
 /// Longest wait for a registry to resolve a name before other nodes are tried, too: without outbound
 /// access, the DNS lookup of its address alone takes a minute.
 const PEER_FALLBACK_DELAY: Duration = Duration::from_secs(5);
+/// Running images of one tag that a registry is asked about. With more, the tag has no meaning while a manager is away.
+const MAX_RUNNING_IMAGES: usize = 16;
+
+/// The error for a tag that may mean an image of a manager that does not answer.
+pub(crate) fn away(tag: &str) -> Error {
+    Error::unavailable(format!(
+        "image {tag}: a manager that may have built or loaded it does not answer; wait for it, or add the digest to the name"
+    ))
+}
 
 impl Node {
     /// Describes the image that a reference means.
     pub(crate) async fn look_up_image(&self, lookup: &Lookup) -> Result<ImageDescriptor> {
         let (images, reference) = (self.runtime.images(), lookup.reference());
-        let of_swarm = self.own_image(reference).await;
-        if let Ok(Some(own)) = of_swarm {
-            let may_be_outdated = images.is_pushed(reference) && !lookup.prefers_own;
-            return Ok(match may_be_outdated {
-                true => {
-                    let look = Box::pin(images.look(reference, lookup.login()));
-                    let answer = tokio::time::timeout(PEER_FALLBACK_DELAY, look).await;
-                    answer.ok().and_then(Result::ok).unwrap_or(own)
-                }
-                false => own,
-            });
-        }
+        let is_manager_away = match self.own_image(reference).await {
+            Ok(Some(own)) if images.is_pushed(reference) && !lookup.prefers_own => {
+                return Box::pin(self.look_up_pushed(lookup, own)).await;
+            }
+            Ok(Some(own)) => return Ok(own),
+            Ok(None) => false,
+            Err(Silent { latest: None }) => true,
+            Err(Silent { latest: Some(_) }) => return Err(away(reference)),
+        };
         let here = images.resolve(reference).ok();
         match &here {
             // It cannot have changed at its registry.
@@ -41,13 +51,11 @@ impl Node {
             _ => {}
         }
 
-        let answer = Box::pin(self.look_at_registry(reference, lookup.login(), here)).await;
-        if of_swarm.is_err()
-            && let Some(running) = Box::pin(self.running_own_image(lookup, &answer)).await
-        {
-            return Ok(running);
+        let found = Box::pin(self.look_at_registry(reference, lookup.login(), here)).await?;
+        match is_manager_away && Box::pin(self.runs_unregistered(lookup, &found.digest)).await {
+            true => Err(away(reference)),
+            false => Ok(found),
         }
-        answer
     }
 
     /// Describes the image that was built or loaded under a tag, here or else on another manager. Asks no registry.
@@ -56,8 +64,8 @@ impl Node {
         if let Some(list) = images.look_at_list(tag).await {
             return Ok(Some(list));
         }
-        if let Ok(here) = images.resolve(tag) {
-            return Ok(here.is_local().then(|| here.descriptor()));
+        if let Some(here) = images.resolve(tag).ok().filter(Image::is_own) {
+            return Ok(Some(here.descriptor()));
         }
         let latest = match self.own_image_of_managers(tag).await {
             Err(Silent {
@@ -65,15 +73,17 @@ impl Node {
             }) => latest,
             answer => return answer,
         };
-        // The service may have its image from the manager that is away.
-        let digest = match self.running_image(tag) {
-            Some((updated_at, image)) if updated_at > latest.named_at => {
-                name_and_digest(&image).1.to_owned()
-            }
-            _ => latest.digest,
+        let others = self.other_running_images(tag, &latest.digest);
+        let may_be_outdated = others
+            .values()
+            .any(|changed_at| *changed_at > latest.named_at);
+        let described = match may_be_outdated {
+            true => None,
+            false => images.look_at_digest(&latest.digest).await,
         };
-        let described = images.look_at_digest(&digest).await;
-        described.map(Some).ok_or_else(Silent::default)
+        described.map(Some).ok_or(Silent {
+            latest: Some(latest),
+        })
     }
 
     /// Describes the image that another manager has built or loaded under a tag that this node lacks.
@@ -87,48 +97,73 @@ impl Node {
         Box::pin(self.runtime.images().look_at_own_of_managers(tag, &down)).await
     }
 
-    /// Returns `TAG@DIGEST` of the service with this tag that has changed last, and the time of that change.
-    fn running_image(&self, tag: &str) -> Option<(Time, String)> {
-        let (view, tag) = (
-            self.manager().ok()?.store(),
-            Reference::parse(tag).ok()?.tagged(),
-        );
-        let has_tag = |image: &String| {
-            Reference::parse(image)
-                .is_ok_and(|it| it.tag.is_some() && it.digest.is_some() && it.tagged() == tag)
-        };
-        let named = view.services().filter_map(|service| {
-            let images = host_labels::images(&service.spec.task.container);
-            Some((service.meta, images.into_iter().find(has_tag)?))
-        });
-        let (meta, image) = named.max_by_key(|(meta, _)| meta.version)?;
-        Some((meta.updated_at, image))
-    }
-
-    /// Describes the image that a service runs under a tag, if the registry does not have it.
-    async fn running_own_image(
+    /// Asks the registry for a tag that this node has pushed. Its own image stands in for an answer, unless a service
+    /// runs one that others may have pushed later.
+    async fn look_up_pushed(
         &self,
         lookup: &Lookup,
-        of_registry: &Result<ImageDescriptor>,
-    ) -> Option<ImageDescriptor> {
-        let (images, (_, running)) = (
-            self.runtime.images(),
-            self.running_image(lookup.reference())?,
-        );
-        let (_, digest) = name_and_digest(&running);
-        if let Ok(found) = of_registry {
-            let is_missing = async || {
-                let answer = images.look(&running, lookup.login()).await;
-                answer.is_err_and(|error| error.class != Class::Unavailable)
-            };
-            if found.digest == digest || !is_missing().await {
-                return None;
+        own: ImageDescriptor,
+    ) -> Result<ImageDescriptor> {
+        let (images, tag) = (self.runtime.images(), lookup.reference());
+        let look = Box::pin(images.look(tag, lookup.login()));
+        let late = |_| {
+            Err(Error::unavailable(format!(
+                "image {tag}: its registry does not answer"
+            )))
+        };
+        let answer = tokio::time::timeout(PEER_FALLBACK_DELAY, look).await;
+        answer.unwrap_or_else(late).or_else(|error| {
+            let is_earlier = |image: &String| images.of_task(image).is_ok_and(|it| it.is_own());
+            match self
+                .other_running_images(tag, &own.digest)
+                .keys()
+                .all(is_earlier)
+            {
+                true => Ok(own),
+                false => Err(error),
             }
-        }
-        images.look_at_digest(digest).await
+        })
     }
 
-    /// Asks the registry. Without an answer, the image that this node or a manager has pulled counts.
+    /// True if a service runs an image under a tag that the tag's registry does not have.
+    async fn runs_unregistered(&self, lookup: &Lookup, of_registry: &str) -> bool {
+        let others = self.other_running_images(lookup.reference(), of_registry);
+        if others.len() > MAX_RUNNING_IMAGES {
+            return true;
+        }
+        for image in others.keys() {
+            if self
+                .runtime
+                .images()
+                .look(image, lookup.login())
+                .await
+                .is_err()
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns each `TAG@DIGEST` of services that has this tag and another digest, with the last change of such a service.
+    fn other_running_images(&self, tag: &str, digest: &str) -> BTreeMap<String, Time> {
+        let view = self.manager().map(|it| it.store()).unwrap_or_default();
+        let tag = Reference::parse(tag).ok().map(|it| it.tagged());
+        let is_other = |image: &Reference| {
+            image.digest.as_ref().is_some_and(|it| it != digest) && Some(image.tagged()) == tag
+        };
+        let mut others = BTreeMap::<String, Time>::new();
+        for service in view.services() {
+            let images = host_labels::images(&service.spec.task.container).into_iter();
+            for image in images.filter(|it| Reference::parse(it).is_ok_and(|it| is_other(&it))) {
+                let changed_at = others.entry(image).or_default();
+                *changed_at = service.meta.updated_at.max(*changed_at);
+            }
+        }
+        others
+    }
+
+    /// Asks the registry. Without an answer, the image that this node or a manager has pulled or copied counts.
     async fn look_at_registry(
         &self,
         reference: &str,
@@ -148,7 +183,7 @@ impl Node {
             Ok(answer) => answer,
         };
         match (answer, here) {
-            (Err(error), Some(found)) if error.class == Class::Unavailable => {
+            (Err(error), Some(found)) if error.class == Class::Unavailable || found.is_local() => {
                 tracing::warn!(reference, %error, "the registry does not answer; using the local image");
                 Ok(found.descriptor())
             }

@@ -1,7 +1,7 @@
 //! Images that were built or loaded in the swarm, while a registry has another image with the same tag.
 
 use crate::harness::project::Project;
-use crate::harness::{Managers, Node, Registry, guest, load_everywhere, require};
+use crate::harness::{Managers, Node, Registry, guest, load_everywhere, require, run};
 
 fn image_of(node: &Node, service: &str) -> String {
     let spec = &node.json(&format!("/services/{service}"))["Spec"];
@@ -70,15 +70,26 @@ fn a_service_keeps_its_image_while_the_manager_with_the_tag_is_away() {
     managers.nodes[0].line(&format!("{create} {tag}")).ok();
     managers.nodes[0].wait_running("app", 1);
 
+    let service = format!("{{image: '{on_both}', deploy: {{replicas: 0}}}}");
+    let project = Project::new(&format!("services: {{web: {service}}}"));
+    project.deploy(&managers.nodes[0]).ok();
+
     managers.nodes[2].kill();
     let first = &managers.nodes[0];
-    for (service, tag, expected) in [("app", &tag, loaded), ("both", &on_both, newer)] {
-        first
+    for (service, tag, expected) in [("app", &tag, loaded), ("both", &on_both, newer.clone())] {
+        let refusal = first
             .line(&format!("service update -d --image {tag} {service}"))
-            .ok();
+            .failed();
+        assert!(
+            refusal.contains("may have built or loaded it does not answer"),
+            "{refusal}"
+        );
         assert_eq!(image_of(first, service), expected);
     }
-    let project = Project::new("");
+    let warned = run(&mut project.command(first, "--yes --pull")).to_string();
+    assert!(warned.contains("app_web keeps its image"), "{warned}");
+    assert_eq!(image_of(first, "app_web"), newer);
+
     project.write("Dockerfile", format!("FROM {on_both}\n"));
     let build = format!("build -q --platform wasi/wasm {}", project.path().display());
     let refusal = first.line(&build).failed();
@@ -101,6 +112,14 @@ fn a_later_push_replaces_an_image_that_was_pushed() {
     node.line(&update).ok();
     let digest = later["digest"].as_str().unwrap();
     assert_eq!(image_of(&node, "app"), format!("{tag}@{digest}"));
+
+    // Without the registry, the pushed image is not known to be the newer one.
+    let service = format!("{{image: '{tag}', deploy: {{replicas: 0}}}}");
+    let project = Project::new(&format!("services: {{web: {service}}}"));
+    project.deploy(&node).ok();
+    drop(registry);
+    project.deploy(&node).ok();
+    assert_eq!(image_of(&node, "app_web"), format!("{tag}@{digest}"));
 
     load(&node, &tag, "tick");
     node.line(&update).ok();

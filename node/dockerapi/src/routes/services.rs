@@ -189,6 +189,11 @@ pub async fn update(mut call: Call) -> Answer {
     super::service_images::admit(&call, &mut spec, auth.clone()).await?;
     let has_new_image = spec.task.container.image != current.spec.task.container.image;
     if has_new_image && rollback == Rollback::No {
+        // A client that has got no digest for the tag drops the one that runs.
+        let (tag, _) = wsw_api::reference::name_and_digest(&current.spec.task.container.image);
+        if spec.task.container.image == tag {
+            call.backend.image_check_managers(tag).await?;
+        }
         check_image(&call, &spec.task, auth.as_ref()).await?;
     }
     let mut warnings = Vec::new();

@@ -96,7 +96,7 @@ async fn ask_all(
 async fn ask(images: &Images, question: &Question) -> Result<String, String> {
     let (image, auth) = (&question.image, question.auth.as_ref());
     let (name, running) = name_and_digest(image);
-    if images.resolve(image).is_ok_and(|it| it.is_local()) {
+    if images.resolve(image).is_ok_and(|it| it.is_local()) && !images.is_pushed(name) {
         return Err("the image was built or loaded in the swarm, so it has no registry".into());
     }
     let found = images

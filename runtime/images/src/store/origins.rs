@@ -92,15 +92,18 @@ pub(super) async fn resolve(peers: &dyn Peers, name: &Reference) -> Result<PeerN
 }
 
 impl Images {
-    /// Describes the image that was built or loaded under a tag on another manager, if this node lacks the tag. It
-    /// comes before a registry's image with that tag, as it does on that manager. `down` nodes are not asked.
+    /// Describes the image that was built or loaded under a tag on another manager, unless this node has
+    /// more than a copy under it. It comes before a registry's image, as it does on that manager. `down` nodes are not
+    /// asked.
     pub async fn look_at_own_of_managers(
         &self,
         tag: &str,
         down: &[NodeId],
     ) -> Result<Option<ImageDescriptor>, Silent> {
+        let here = self.find(tag).ok();
+        let is_undecided = here.is_none_or(|it| !it.is_own() && !it.is_pulled());
         let name = Reference::parse(tag).ok();
-        let name = name.filter(|it| it.digest.is_none() && self.find(tag).is_err());
+        let name = name.filter(|it| it.digest.is_none() && is_undecided);
         let Some((name, peers)) = name.zip(self.peers()) else {
             return Ok(None);
         };

@@ -8,7 +8,7 @@ use crate::error::ApiError;
 use crate::routes::service_images::{Admission, add_digest};
 use crate::routes::{ownership, services};
 use futures_util::{StreamExt, stream};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::Name;
 use wsw_api::host_labels;
@@ -96,15 +96,39 @@ pub(super) async fn pin(
             .buffer_unordered(LOOKUPS)
             .collect()
             .await;
+    let mut warnings = BTreeSet::new();
     for service in looked_up {
         let image = image(service).to_owned();
-        if let Some(Ok(found)) = found.get(&image) {
-            let name = name_and_digest(&image).0;
-            set(
-                service,
-                format!("{name}@{}", found.digest),
-                &found.platforms,
-            );
+        let current = view
+            .service_by_name(service.spec().name())
+            .map(|it| &it.spec.task);
+        let pinned = current.filter(|it| it.container.image.starts_with(&format!("{image}@")));
+        match (found.get(&image), pinned) {
+            (Some(Ok(found)), _) => {
+                let name = name_and_digest(&image).0;
+                set(
+                    service,
+                    format!("{name}@{}", found.digest),
+                    &found.platforms,
+                );
+            }
+            (Some(Err(error)), Some(current)) => {
+                warnings.insert(format!(
+                    "service {} keeps its image: {error}",
+                    service.spec().name()
+                ));
+                set(
+                    service,
+                    current.container.image.clone(),
+                    &current.placement.platforms,
+                );
+            }
+            (Some(Err(error)), None) => {
+                warnings.insert(format!(
+                    "each node has to find an image by its name: {error}"
+                ));
+            }
+            (None, _) => {}
         }
     }
     let missing = || found.values().filter_map(|found| found.as_ref().err());
@@ -113,9 +137,7 @@ pub(super) async fn pin(
     if let Some(error) = missing().find(|it| is_source && it.class == wsw_api::Class::Unavailable) {
         return Err(error.clone().into());
     }
-    let warnings =
-        missing().map(|error| format!("each node has to find an image by its name: {error}"));
-    Ok(warnings.collect())
+    Ok(Vec::from_iter(warnings))
 }
 
 /// Adds digests to the images that the services of a user mount.
@@ -288,7 +310,7 @@ pub(super) async fn check_restrictions(
     parts: &[Arc<Part>],
 ) -> Result<Vec<String>, ApiError> {
     let built = request.services().iter().filter(|it| !it.unbuilt());
-    let names = std::collections::BTreeSet::from_iter(built.map(|it| it.spec().name()));
+    let names = BTreeSet::from_iter(built.map(|it| it.spec().name()));
     let mut warnings = Vec::new();
     for part in parts {
         let (name, auth) = (part.name.as_str(), part.auth.as_ref());
