@@ -34,7 +34,7 @@ mod recovery;
 mod resume;
 mod swarm;
 mod swarm_backups;
-pub(crate) mod tags;
+mod tags;
 mod users;
 pub(crate) mod volume_backups;
 mod volume_events;

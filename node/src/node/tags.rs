@@ -24,7 +24,7 @@ const PEER_FALLBACK_DELAY: Duration = Duration::from_secs(5);
 const MAX_RUNNING_IMAGES: usize = 16;
 
 /// The error for a tag that may mean an image of a manager that does not answer.
-pub(crate) fn away(tag: &str) -> Error {
+fn away(tag: &str) -> Error {
     Error::unavailable(format!(
         "image {tag}: a manager that may have built or loaded it does not answer; wait for it, or add the digest to the name"
     ))
@@ -55,6 +55,32 @@ impl Node {
         match is_manager_away && Box::pin(self.runs_unregistered(lookup, &found.digest)).await {
             true => Err(away(reference)),
             false => Ok(found),
+        }
+    }
+
+    /// Refuses a tag without a digest if a manager has an image for it, but the tag has no meaning for now. The nodes
+    /// would take the registry's.
+    pub(crate) async fn check_bare_tag(&self, tag: &str) -> Result<()> {
+        match self.own_image(tag).await {
+            Err(Silent { latest: Some(_) }) => Err(away(tag)),
+            _ => Ok(()),
+        }
+    }
+
+    /// Refuses to take the digest from a service while its tag has no meaning. A node could start an older image.
+    pub(crate) async fn check_dropped_digest(&self, lookup: &Lookup) -> Result<()> {
+        let (images, tag) = (self.runtime.images(), lookup.reference());
+        self.own_image(tag).await.map_err(|_| away(tag))?;
+        if images.find(tag).is_err() && images.look_at_peers(tag).await.is_none() {
+            return Ok(());
+        }
+        match Box::pin(self.look_up_image(lookup)).await {
+            Err(error) if error.class == Class::Unavailable || images.is_pushed(tag) => {
+                Err(Error::unavailable(format!(
+                    "image {tag}: the swarm may have an older image with this tag than the service runs, so add the digest to the name; {error}"
+                )))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -163,7 +189,7 @@ impl Node {
         others
     }
 
-    /// Asks the registry. Without an answer, the image that this node or a manager has pulled or copied counts.
+    /// Asks the registry. Without an answer, the image that this node or a manager has under the tag counts.
     async fn look_at_registry(
         &self,
         reference: &str,
@@ -171,19 +197,32 @@ impl Node {
         here: Option<Image>,
     ) -> Result<ImageDescriptor> {
         let images = self.runtime.images();
+        // A service may have got a newer image from the registry.
+        let is_current = |digest: &str, since: Option<Time>| {
+            let mut others = self.other_running_images(reference, digest).into_iter();
+            let is_same = |image: &str| images.of_task(image).is_ok_and(|it| it.digest == digest);
+            others.all(|(image, changed_at)| is_same(&image) || Some(changed_at) < since)
+        };
         let registry = images.look(reference, login);
         tokio::pin!(registry);
         let answer = match tokio::time::timeout(PEER_FALLBACK_DELAY, &mut registry).await {
             Err(_) if here.is_none() => match images.look_at_peers(reference).await {
-                Some(look) => return Ok(look),
-                None => registry.await,
+                Some(look) if is_current(&look.digest, None) => return Ok(look),
+                _ => registry.await,
             },
             Err(_) => registry.await,
-            Ok(Err(error)) if here.is_none() => images.look_at_peers(reference).await.ok_or(error),
+            Ok(Err(error)) if here.is_none() => {
+                let is_refusal = error.class != Class::Unavailable;
+                let found = images.look_at_peers(reference).await;
+                (found.filter(|it| is_refusal || is_current(&it.digest, None))).ok_or(error)
+            }
             Ok(answer) => answer,
         };
         match (answer, here) {
-            (Err(error), Some(found)) if error.class == Class::Unavailable || found.is_local() => {
+            (Err(error), Some(found))
+                if (error.class == Class::Unavailable || found.is_local())
+                    && is_current(&found.digest, found.tagged_at) =>
+            {
                 tracing::warn!(reference, %error, "the registry does not answer; using the local image");
                 Ok(found.descriptor())
             }

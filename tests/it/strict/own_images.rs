@@ -89,6 +89,8 @@ fn a_service_keeps_its_image_while_the_manager_with_the_tag_is_away() {
     let warned = run(&mut project.command(first, "--yes --pull")).to_string();
     assert!(warned.contains("app_web keeps its image"), "{warned}");
     assert_eq!(image_of(first, "app_web"), newer);
+    let refusal = first.line(&format!("service create -d {on_both}")).failed();
+    assert!(refusal.contains("add the digest"), "{refusal}");
 
     project.write("Dockerfile", format!("FROM {on_both}\n"));
     let build = format!("build -q --platform wasi/wasm {}", project.path().display());
@@ -120,6 +122,8 @@ fn a_later_push_replaces_an_image_that_was_pushed() {
     drop(registry);
     project.deploy(&node).ok();
     assert_eq!(image_of(&node, "app_web"), format!("{tag}@{digest}"));
+    let refusal = node.line(&update).failed();
+    assert!(refusal.contains("may have an older image"), "{refusal}");
 
     load(&node, &tag, "tick");
     node.line(&update).ok();
@@ -141,4 +145,24 @@ fn an_image_that_is_never_pulled_stays() {
         .ok();
     let digest = pulled["digest"].as_str().unwrap();
     assert_eq!(image_of(&node, "app_web"), format!("{tag}@{digest}"));
+}
+
+#[test]
+fn a_failing_registry_brings_no_older_image_back() {
+    require!(Registry::PROGRAM);
+    let (managers, registry) = (Managers::of(2), Registry::start());
+    let tag = format!("{}/app:1", registry.host());
+    registry.artifact("app", "1", &guest("tick"));
+    managers.nodes[0].line(&format!("pull {tag}")).ok();
+    let later = registry.artifact("app", "1", &guest("sum"));
+    let service = format!("{{image: '{tag}', deploy: {{replicas: 0}}}}");
+    let project = Project::new(&format!("services: {{web: {service}}}"));
+    project.deploy(&managers.nodes[1]).ok();
+
+    drop(registry);
+    let digest = later["digest"].as_str().unwrap();
+    for manager in &managers.nodes {
+        run(&mut project.command(manager, "--yes --pull")).ok();
+        assert_eq!(image_of(manager, "app_web"), format!("{tag}@{digest}"));
+    }
 }

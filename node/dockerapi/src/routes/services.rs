@@ -191,8 +191,10 @@ pub async fn update(mut call: Call) -> Answer {
     if has_new_image && rollback == Rollback::No {
         // A client that has got no digest for the tag drops the one that runs.
         let (tag, _) = wsw_api::reference::name_and_digest(&current.spec.task.container.image);
-        if spec.task.container.image == tag {
-            call.backend.image_check_managers(tag).await?;
+        if spec.task.container.image == tag
+            && let Ok(lookup) = call.lookup(tag, auth.clone()).await
+        {
+            call.backend.image_check_dropped_digest(&lookup).await?;
         }
         check_image(&call, &spec.task, auth.as_ref()).await?;
     }
@@ -225,15 +227,18 @@ pub async fn update(mut call: Call) -> Answer {
     })
 }
 
-/// Refuses a Wasm image at a registry that cannot run here, before anything is made of it. An image
-/// without a digest is not checked: its tag may change until a task pulls it, and a client that did
-/// not resolve it could not reach the registry, or was not allowed to ask it.
+/// Refuses a Wasm image at a registry that cannot run here, before anything is made of it. The content
+/// of an image without a digest is not checked: its tag may change until a task pulls it, and a client
+/// that did not resolve it could not reach the registry, or was not allowed to ask it.
 pub(super) async fn check_image(
     call: &Call,
     task: &TaskSpec,
     auth: Option<&RegistryAuth>,
 ) -> Result<(), ApiError> {
     let image = &task.container.image;
+    if !image.contains('@') {
+        call.backend.image_check_bare_tag(image).await?;
+    }
     if image.contains('@')
         && !task.placement.is_for_containers()
         && let Ok(lookup) = call.lookup(image, auth.cloned()).await
