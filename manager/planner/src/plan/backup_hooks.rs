@@ -27,8 +27,10 @@ pub(super) fn add(
     let writers = others
         .iter()
         .filter(|(service, settings)| !settings.is_off && writes(view, service, name));
-    for command in own
-        .iter()
+    // The labels of a stopped reader say nothing about the files that others write.
+    let is_idle_reader = |it: &Service| only_reads(it, name) && !is_wanted(view, it);
+    let first = own.iter().filter(|(service, _)| !is_idle_reader(service));
+    for command in first
         .chain(writers)
         .filter_map(|(_, settings)| settings.before)
     {
@@ -82,10 +84,12 @@ fn choose<'a>(volume: &str, mut services: Vec<&'a Service>) -> Result<Vec<&'a Se
 
 /// True if a service is meant to have a task that stays, and that can write to a volume.
 fn writes(view: &Store, service: &Service, volume: &str) -> bool {
-    let is_wanted = view
-        .tasks_of_service(&service.id)
-        .any(|it| it.desired.wants_run());
-    is_wanted && !service.spec.mode.is_job() && !only_reads(service, volume)
+    is_wanted(view, service) && !service.spec.mode.is_job() && !only_reads(service, volume)
+}
+
+fn is_wanted(view: &Store, service: &Service) -> bool {
+    let mut tasks = view.tasks_of_service(&service.id);
+    tasks.any(|it| it.desired.wants_run())
 }
 
 fn only_reads(service: &Service, volume: &str) -> bool {

@@ -158,6 +158,21 @@ fn hook_tasks(world: &mut World) -> Vec<HookTasks> {
 }
 
 #[test]
+fn a_stopped_reader_has_no_command_before_a_backup() {
+    let mut world = World::latest(1);
+    world.create_secret("keys", "word", &[]);
+    let mut reader = with_hook("a-reader", "shop", "export");
+    reader.task.container.mounts[0].read_only = true;
+    let reader = world.create(reader);
+    let db = world.create(with_hook("db", "shop", "dump"));
+    world.update(reader, |spec| spec.mode = wsw_api::spec::ServiceMode::Replicated { replicas: 0 });
+
+    let hooks = hooks(&mut world).unwrap();
+    assert_eq!(hooks.len(), 1);
+    assert_eq!(hooks[0].tasks, [any_task_of(db)]);
+}
+
+#[test]
 fn a_command_of_services_with_different_images_runs_in_none() {
     let mut world = World::latest(1);
     world.create_secret("keys", "word", &[]);
