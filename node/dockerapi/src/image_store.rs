@@ -65,12 +65,8 @@ pub trait ImageStore: Send + Sync + 'static {
         let here = self.image(tag).await.ok()?;
         here.is_local().then(|| here.descriptor())
     }
-    /// Refuses a tag without a digest while it is not known which manager's image it means.
-    async fn image_check_bare_tag(&self, _tag: &str) -> Result<()> {
-        Ok(())
-    }
-    /// Refuses to take the digest from a service while a manager or the registry of its tag does not answer.
-    async fn image_check_dropped_digest(&self, _lookup: &Lookup) -> Result<()> {
+    /// Refuses a tag without a digest while a manager or its registry fails, and a node could start an older image.
+    async fn image_check_bare_tag(&self, _tag: &str, _lookup: Option<&Lookup>) -> Result<()> {
         Ok(())
     }
     /// Returns the paths that a container image declares as volumes, without pulling it.

@@ -292,12 +292,8 @@ impl ImageStore for DaemonBackend {
         self.node.own_image(tag).await.ok()?
     }
 
-    async fn image_check_bare_tag(&self, tag: &str) -> Result<()> {
-        self.node.check_bare_tag(tag).await
-    }
-
-    async fn image_check_dropped_digest(&self, lookup: &Lookup) -> Result<()> {
-        Box::pin(self.node.check_dropped_digest(lookup)).await
+    async fn image_check_bare_tag(&self, tag: &str, lookup: Option<&Lookup>) -> Result<()> {
+        Box::pin(self.node.check_bare_tag(tag, lookup)).await
     }
 
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {

@@ -58,30 +58,39 @@ impl Node {
         }
     }
 
-    /// Refuses a tag without a digest if a manager has an image for it, but the tag has no meaning for now. The nodes
-    /// would take the registry's.
-    pub(crate) async fn check_bare_tag(&self, tag: &str) -> Result<()> {
-        match self.own_image(tag).await {
-            Err(Silent { latest: Some(_) }) => Err(away(tag)),
-            _ => Ok(()),
+    /// Refuses a tag without a digest while it has no meaning, because a node could then start an older image. `lookup`
+    /// is `None` if the client may not have the registry asked.
+    pub(crate) async fn check_bare_tag(&self, tag: &str, lookup: Option<&Lookup>) -> Result<()> {
+        let (images, own) = (self.runtime.images(), self.own_image(tag).await);
+        if let Err(Silent { latest: Some(_) }) = own {
+            return Err(away(tag));
         }
-    }
-
-    /// Refuses to take the digest from a service while its tag has no meaning. A node could start an older image.
-    pub(crate) async fn check_dropped_digest(&self, lookup: &Lookup) -> Result<()> {
-        let (images, tag) = (self.runtime.images(), lookup.reference());
-        self.own_image(tag).await.map_err(|_| away(tag))?;
-        if images.find(tag).is_err() && images.look_at_peers(tag).await.is_none() {
+        if self.other_running_images(tag, "").is_empty() {
             return Ok(());
         }
-        match Box::pin(self.look_up_image(lookup)).await {
-            Err(error) if error.class == Class::Unavailable || images.is_pushed(tag) => {
-                Err(Error::unavailable(format!(
-                    "image {tag}: the swarm may have an older image with this tag than the service runs, so add the digest to the name; {error}"
-                )))
-            }
-            _ => Ok(()),
-        }
+        let is_doubtful = match own {
+            Err(_) => true,
+            Ok(Some(_)) if !images.is_pushed(tag) => false,
+            Ok(_) => match images.named(tag) {
+                Some((digest, named_at)) => self.may_be_outdated(tag, &digest, named_at),
+                None => (images.named_by_peers(tag).await)
+                    .is_some_and(|it| self.may_be_outdated(tag, &it.digest, it.named_at)),
+            },
+        };
+        let cause = match lookup {
+            _ if !is_doubtful => return Ok(()),
+            Some(lookup) => match Box::pin(self.look_up_image(lookup)).await {
+                Ok(_) => return Ok(()),
+                Err(error) => format!("; {error}"),
+            },
+            None => String::new(),
+        };
+        Err(match own {
+            Err(_) => away(tag),
+            Ok(_) => Error::unavailable(format!(
+                "image {tag}: the swarm may have an older image with this tag than a service runs, so add the digest to the name{cause}"
+            )),
+        })
     }
 
     /// Describes the image that was built or loaded under a tag, here or else on another manager. Asks no registry.
@@ -99,11 +108,7 @@ impl Node {
             }) => latest,
             answer => return answer,
         };
-        let others = self.other_running_images(tag, &latest.digest);
-        let may_be_outdated = others
-            .values()
-            .any(|changed_at| *changed_at > latest.named_at);
-        let described = match may_be_outdated {
+        let described = match self.may_be_outdated(tag, &latest.digest, latest.named_at) {
             true => None,
             false => images.look_at_digest(&latest.digest).await,
         };
@@ -138,17 +143,35 @@ impl Node {
             )))
         };
         let answer = tokio::time::timeout(PEER_FALLBACK_DELAY, look).await;
-        answer.unwrap_or_else(late).or_else(|error| {
-            let is_earlier = |image: &String| images.of_task(image).is_ok_and(|it| it.is_own());
-            match self
-                .other_running_images(tag, &own.digest)
-                .keys()
-                .all(is_earlier)
-            {
-                true => Ok(own),
-                false => Err(error),
-            }
-        })
+        (answer.unwrap_or_else(late))
+            .or_else(|error| self.is_current_here(tag).then_some(own).ok_or(error))
+    }
+
+    /// True if a service may have got a later image for a tag than this one, which has the tag since `named_at`.
+    fn may_be_outdated(&self, tag: &str, digest: &str, named_at: Time) -> bool {
+        // An image that was built or loaded here has lost the tag since.
+        let is_same_or_earlier = |image: &str| {
+            let here = self.runtime.images().of_task(image);
+            here.is_ok_and(|it| it.digest == digest || it.is_own())
+        };
+        let mut others = self.other_running_images(tag, digest).into_iter();
+        others.any(|(image, changed_at)| changed_at >= named_at && !is_same_or_earlier(&image))
+    }
+
+    /// True if this node has an image under a tag that can stand in for the registry's.
+    fn is_current_here(&self, tag: &str) -> bool {
+        let named = self.runtime.images().named(tag);
+        named.is_some_and(|(digest, named_at)| !self.may_be_outdated(tag, &digest, named_at))
+    }
+
+    /// Describes the image of another manager that can stand in for the registry's.
+    async fn current_of_peers(&self, tag: &str) -> Option<ImageDescriptor> {
+        let images = self.runtime.images();
+        let named = images.named_by_peers(tag).await?;
+        match self.may_be_outdated(tag, &named.digest, named.named_at) {
+            true => None,
+            false => images.look_at_digest(&named.digest).await,
+        }
     }
 
     /// True if a service runs an image under a tag that the tag's registry does not have.
@@ -196,32 +219,21 @@ impl Node {
         login: Option<&RegistryAuth>,
         here: Option<Image>,
     ) -> Result<ImageDescriptor> {
-        let images = self.runtime.images();
-        // A service may have got a newer image from the registry.
-        let is_current = |digest: &str, since: Option<Time>| {
-            let mut others = self.other_running_images(reference, digest).into_iter();
-            let is_same = |image: &str| images.of_task(image).is_ok_and(|it| it.digest == digest);
-            others.all(|(image, changed_at)| is_same(&image) || Some(changed_at) < since)
-        };
-        let registry = images.look(reference, login);
+        let registry = self.runtime.images().look(reference, login);
         tokio::pin!(registry);
         let answer = match tokio::time::timeout(PEER_FALLBACK_DELAY, &mut registry).await {
-            Err(_) if here.is_none() => match images.look_at_peers(reference).await {
-                Some(look) if is_current(&look.digest, None) => return Ok(look),
-                _ => registry.await,
+            Err(_) if here.is_none() => match self.current_of_peers(reference).await {
+                Some(found) => return Ok(found),
+                None => registry.await,
             },
             Err(_) => registry.await,
-            Ok(Err(error)) if here.is_none() => {
-                let is_refusal = error.class != Class::Unavailable;
-                let found = images.look_at_peers(reference).await;
-                (found.filter(|it| is_refusal || is_current(&it.digest, None))).ok_or(error)
-            }
+            Ok(Err(error)) if here.is_none() => self.current_of_peers(reference).await.ok_or(error),
             Ok(answer) => answer,
         };
         match (answer, here) {
             (Err(error), Some(found))
                 if (error.class == Class::Unavailable || found.is_local())
-                    && is_current(&found.digest, found.tagged_at) =>
+                    && self.is_current_here(reference) =>
             {
                 tracing::warn!(reference, %error, "the registry does not answer; using the local image");
                 Ok(found.descriptor())

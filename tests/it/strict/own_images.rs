@@ -159,10 +159,21 @@ fn a_failing_registry_brings_no_older_image_back() {
     let project = Project::new(&format!("services: {{web: {service}}}"));
     project.deploy(&managers.nodes[1]).ok();
 
-    drop(registry);
     let digest = later["digest"].as_str().unwrap();
-    for manager in &managers.nodes {
-        run(&mut project.command(manager, "--yes --pull")).ok();
-        assert_eq!(image_of(manager, "app_web"), format!("{tag}@{digest}"));
-    }
+    let check = || {
+        for manager in &managers.nodes {
+            run(&mut project.command(manager, "--yes --pull")).ok();
+            assert_eq!(image_of(manager, "app_web"), format!("{tag}@{digest}"));
+            let create = format!("service create -d --replicas 0 {tag}");
+            let refusal = manager.line(&create).failed();
+            assert!(refusal.contains("may have an older image"), "{refusal}");
+        }
+    };
+
+    // The registry denies the tag, and then does not answer at all.
+    let manifest = format!("/v2/app/manifests/{digest}");
+    registry.ask("DELETE", &manifest, "", &[]).unwrap();
+    check();
+    drop(registry);
+    check();
 }

@@ -189,13 +189,6 @@ pub async fn update(mut call: Call) -> Answer {
     super::service_images::admit(&call, &mut spec, auth.clone()).await?;
     let has_new_image = spec.task.container.image != current.spec.task.container.image;
     if has_new_image && rollback == Rollback::No {
-        // A client that has got no digest for the tag drops the one that runs.
-        let (tag, _) = wsw_api::reference::name_and_digest(&current.spec.task.container.image);
-        if spec.task.container.image == tag
-            && let Ok(lookup) = call.lookup(tag, auth.clone()).await
-        {
-            call.backend.image_check_dropped_digest(&lookup).await?;
-        }
         check_image(&call, &spec.task, auth.as_ref()).await?;
     }
     let mut warnings = Vec::new();
@@ -236,13 +229,10 @@ pub(super) async fn check_image(
     auth: Option<&RegistryAuth>,
 ) -> Result<(), ApiError> {
     let image = &task.container.image;
+    let lookup = call.lookup(image, auth.cloned()).await.ok();
     if !image.contains('@') {
-        call.backend.image_check_bare_tag(image).await?;
-    }
-    if image.contains('@')
-        && !task.placement.is_for_containers()
-        && let Ok(lookup) = call.lookup(image, auth.cloned()).await
-    {
+        (call.backend.image_check_bare_tag(image, lookup.as_ref())).await?;
+    } else if let Some(lookup) = lookup.filter(|_| !task.placement.is_for_containers()) {
         call.backend.image_check(&lookup).await?;
     }
     Ok(())

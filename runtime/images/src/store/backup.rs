@@ -114,7 +114,7 @@ impl Images {
             || (self.snapshot().list_of(image)).or_else(|| Some(self.of_task(image).ok()?.digest));
         let top = match reference.digest.clone().or_else(here) {
             Some(top) => top,
-            None if let Some(found) = self.look_at_peers(image).await => found.digest,
+            None if let Some(found) = self.named_by_peers(image).await => found.digest,
             None => return Ok(None),
         };
         if !self.put(&top, MAX_JSON, &to).await? {

@@ -207,11 +207,10 @@ impl Images {
         pulled.ok_or_else(Unnamed::default)
     }
 
-    /// Describes an image that a manager has, by its name.
-    pub async fn look_at_peers(&self, text: &str) -> Option<ImageDescriptor> {
-        let (peers, reference) = (self.peers()?, Reference::parse(text).ok()?);
-        let digest = origins::resolve(&*peers, &reference).await.ok()?.digest;
-        describe(&*peers, digest).await
+    /// Returns the image that another manager has under a tag.
+    pub async fn named_by_peers(&self, tag: &str) -> Option<PeerName> {
+        let (peers, reference) = (self.peers()?, Reference::parse(tag).ok()?);
+        origins::resolve(&*peers, &reference).await.ok()
     }
 
     /// Copies a blob of unknown size to `target`. Returns false if no peer has one of at most

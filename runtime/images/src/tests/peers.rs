@@ -297,7 +297,8 @@ async fn copies_an_image_by_name_without_a_registry() {
     let (here, peer, request) = store_with_peer(Fault::None, "loaded").await;
     let name = request.reference.split('@').next().unwrap().to_owned();
     let there = peer.store.images.resolve(&name).unwrap();
-    let look = here.images.look_at_peers(&name).await.unwrap();
+    let named = here.images.named_by_peers(&name).await.unwrap();
+    let look = here.images.look_at_digest(&named.digest).await.unwrap();
     assert_eq!(
         (look.digest.as_str(), look.platforms.len(), look.size),
         (there.digest.as_str(), 1, there.manifest_size)
@@ -318,7 +319,7 @@ async fn copies_an_image_by_name_without_a_registry() {
     );
     assert!(
         here.images
-            .look_at_peers("127.0.0.1:1/other:v1")
+            .named_by_peers("127.0.0.1:1/other:v1")
             .await
             .is_none()
     );
@@ -338,7 +339,7 @@ async fn takes_a_workers_image_by_digest_only() {
     for error in [of_task.to_string(), of_run.message] {
         assert!(error.ends_with(&by_digest.reference), "{error}");
     }
-    assert!(images.look_at_peers(name).await.is_none() && images.list().is_empty());
+    assert!(images.named_by_peers(name).await.is_none() && images.list().is_empty());
     images.ensure(by_digest.clone()).await.unwrap();
     assert!(images.resolve(name).is_err());
 }

@@ -244,6 +244,11 @@ fn set(service: &mut ReleasedService, image: String, platforms: &[Platform]) {
     placement.platforms.get_or_insert_with(|| known.collect());
 }
 
+fn is_unbuilt(request: &ReleaseRequest, part: &Part) -> bool {
+    let mut services = request.services().iter();
+    services.any(|it| it.unbuilt() && it.spec().name() == part.name)
+}
+
 /// Refuses the images that the stack of a user may not use. Those of a dry run may not be built yet.
 pub(super) async fn check_use(
     call: &Call,
@@ -251,9 +256,7 @@ pub(super) async fn check_use(
     request: &ReleaseRequest,
     parts: &[Arc<Part>],
 ) -> Result<(), ApiError> {
-    let unbuilt = request.services().iter().filter(|it| it.unbuilt());
-    let unbuilt = Vec::from_iter(unbuilt.map(|it| it.spec().name()));
-    let parts = parts.iter().filter(|it| !unbuilt.contains(&&*it.name));
+    let parts = parts.iter().filter(|it| !is_unbuilt(request, it));
     let mut specs =
         Vec::from_iter(parts.filter_map(|it| Some((it.spec.as_deref()?, it.auth.clone()))));
     // The images that hold a project's files are built, too, and then mounted by their digests.
@@ -276,6 +279,7 @@ pub(super) async fn check_use(
 pub(super) async fn review(
     call: &Call,
     view: &Store,
+    request: &ReleaseRequest,
     parts: &[Arc<Part>],
 ) -> Result<Vec<String>, ApiError> {
     let mut warnings = Vec::new();
@@ -291,7 +295,8 @@ pub(super) async fn review(
             continue;
         };
         let named = |error| super::trial::of("service", &part.name, error);
-        if current.is_none_or(|it| it.image != spec.task.container.image) {
+        let is_new = current.is_none_or(|it| it.image != spec.task.container.image);
+        if is_new && !is_unbuilt(request, part) {
             services::check_image(call, &spec.task, part.auth.as_ref())
                 .await
                 .map_err(named)?;

@@ -130,7 +130,7 @@ pub async fn create(mut call: Call) -> Answer {
     {
         plan.number = number;
     }
-    warnings.extend(images::review(&call, &view, &trial.parts).await?);
+    warnings.extend(images::review(&call, &view, &request, &trial.parts).await?);
     warnings.extend(images::check_restrictions(&call, &view, &request, &trial.parts).await?);
     plan.warnings.extend(warnings);
     if request
