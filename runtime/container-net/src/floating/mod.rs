@@ -10,6 +10,7 @@ mod wire;
 pub use wire::Wire;
 
 use crate::kernel::netlink::{Marked, Socket};
+use crate::kernel::sockets;
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{LinkAddr, SockaddrStorage};
@@ -72,10 +73,16 @@ pub fn put(node: NodeId, address: IpAddr, link: u32, seconds: Option<u32>) -> io
     )
 }
 
-/// Removes an address from all interfaces.
+/// Removes an address from all interfaces, after it has reset the connections to it. Without the address the kernel
+/// could send neither an answer nor a reset, and clients would wait for ever.
 pub fn remove(node: NodeId, address: IpAddr) -> io::Result<()> {
     let mut own = listed().filter(|it| (it.address, it.mark) == (address, mark(node)));
-    own.try_for_each(|it| Socket::open()?.remove_marked(&it))
+    own.try_for_each(|it| {
+        if let Err(error) = sockets::reset(address) {
+            tracing::warn!(%address, %error, "cannot reset the connections to a floating address");
+        }
+        Socket::open()?.remove_marked(&it)
+    })
 }
 
 fn ip(address: Option<&SockaddrStorage>) -> Option<IpAddr> {

@@ -8,6 +8,7 @@ pub(crate) mod conntrack;
 pub(crate) mod namespace;
 pub(crate) mod netlink;
 pub(crate) mod program;
+pub(crate) mod sockets;
 pub(crate) mod tables;
 pub(crate) mod traffic;
 

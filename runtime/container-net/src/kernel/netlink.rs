@@ -97,6 +97,16 @@ impl Socket {
         )?))
     }
 
+    /// Opens a socket for the sockets of the calling thread's namespace.
+    pub(crate) fn open_diagnostics() -> io::Result<Self> {
+        Ok(Self(rustix::net::socket_with(
+            AddressFamily::NETLINK,
+            SocketType::RAW,
+            SocketFlags::CLOEXEC,
+            Some(rustix::net::netlink::SOCK_DIAG),
+        )?))
+    }
+
     pub(crate) fn ask(&self, message: Message) -> io::Result<()> {
         self.ask_together([message])
     }
