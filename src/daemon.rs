@@ -192,14 +192,20 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
         wsw_dockerapi::serve(listener, router, until_stopped(stopped.clone()))
     });
     let signalled = async {
-        if signals.wait().await == Exit::WithMachine {
+        let exit = signals.wait().await;
+        if exit == Exit::WithMachine {
             systemd::with_extended_timeout(node.shut_down()).await;
         }
         stopping.send_replace(true);
+        exit
     };
-    tokio::join!(futures_util::future::join_all(served), metrics, signalled);
+    let (.., exit) = tokio::join!(futures_util::future::join_all(served), metrics, signalled);
     systemd::notify("STOPPING=1");
-    node.stop().await;
+    if exit == Exit::WithMachine {
+        node.close().await;
+    } else {
+        node.stop().await;
+    }
     Ok(())
 }
 

@@ -127,6 +127,8 @@ pub enum Feature {
     Suspensions,
     /// Keys of repositories, which workers get in place of the password of the swarm's backups.
     RepositoryKeys,
+    /// Goodbyes in the statuses of nodes, and between a home and its standby.
+    Goodbyes,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -161,7 +163,11 @@ impl Feature {
             | Self::Delivery
             | Self::FrontDoor
             | Self::Standbys => 12,
-            Self::Owners | Self::BoundCredentials | Self::RepositoryKeys | Self::Suspensions => 13,
+            Self::Owners
+            | Self::Goodbyes
+            | Self::BoundCredentials
+            | Self::RepositoryKeys
+            | Self::Suspensions => 13,
             Self::Test => 1_000,
         }
     }

@@ -58,6 +58,7 @@ pub mod payload;
 pub mod peer_api;
 pub mod placeholders;
 pub mod plugin;
+pub mod presence;
 pub mod problem;
 pub mod ranges;
 pub mod reference;

@@ -9,6 +9,7 @@ use crate::id::{ClusterId, NodeId, ServiceId, UserId};
 pub use crate::meta::Meta;
 use crate::network::NetworkAddress;
 use crate::payload::PayloadData;
+use crate::presence::{Goodbye, Presence};
 use crate::spec::{
     Annotations, ClusterSpec, EndpointSpec, NodeRole, NodeSpec, Platform, PortConfig, Resources,
     ServiceSpec, TaskSpec,
@@ -182,6 +183,19 @@ pub struct NodeStatus {
     pub message: String,
     /// IP address from which it connected.
     pub addr: String,
+    /// From the level of [`Feature::Goodbyes`](crate::feature::Feature::Goodbyes) on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub goodbye: Option<Goodbye>,
+}
+
+impl NodeStatus {
+    pub fn presence(&self) -> Presence {
+        match self.goodbye.or_else(|| Goodbye::of_message(&self.message)) {
+            Some(why) => Presence::SignedOff(why),
+            None if self.state == NodeState::Down => Presence::Failed,
+            None => Presence::Running,
+        }
+    }
 }
 
 /// Raft id and address of a manager.

@@ -22,6 +22,7 @@ use crate::object::{NodeDescription, Template};
 use crate::offline::Offline;
 use crate::overlay::{ServingChange, TableChange};
 use crate::payload::AssignedPayload;
+pub use crate::presence::Goodbye;
 use crate::registry::RegistryAuth;
 use crate::spec::{NodeRole, PortConfig};
 use crate::subnet::Subnet;
@@ -99,18 +100,6 @@ pub enum WorkerFrame {
     Requests(Vec<(ServiceId, Requests)>),
     /// The webhook of a source was called. The same level.
     Webhook(SourceId),
-}
-
-/// Reason why a worker closes its session.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Goodbye {
-    /// Its tasks should be replaced at once.
-    Leaving,
-    /// It will return; no new tasks until then.
-    Restarting,
-    /// Its machine powers off, and its tasks stop. Sent from the level of
-    /// [`Feature::Shutdown`](crate::feature::Feature::Shutdown) on.
-    ShuttingDown,
 }
 
 /// Frame of the leader.

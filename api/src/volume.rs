@@ -90,6 +90,9 @@ pub struct WantedImage {
     /// anyway, so that is safe unless the service reaches beyond its container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_home: Option<crate::ServiceId>,
+    /// Files, directories and devices of the node that its tasks need.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
 }
 
 /// Settings of a volume to create.

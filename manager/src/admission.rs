@@ -249,6 +249,7 @@ mod tests {
                 state: NodeState::Ready,
                 message: String::new(),
                 addr: String::new(),
+                goodbye: None,
             },
             manager: raft_id.map(|raft_id| ManagerStatus {
                 raft_id,
@@ -435,6 +436,7 @@ mod tests {
                 state,
                 message: String::new(),
                 addr: String::new(),
+                goodbye: None,
             },
         };
         assert_eq!(after(NOW, status(NodeState::Down)), before);

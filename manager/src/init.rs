@@ -83,6 +83,7 @@ pub fn entry(
             state: NodeState::Unknown,
             message: String::new(),
             addr: config.advertise_addr.ip().to_string(),
+            goodbye: None,
         },
         manager: Some(ManagerStatus {
             raft_id,

@@ -186,6 +186,12 @@ impl<RT: AsyncRuntime> Manager<RT> {
         (from_worker, answers)
     }
 
+    /// Tells the leader that the machine of a node has answered a [knock](wsw_api::presence).
+    pub async fn report_answer(&self, node: NodeId) {
+        // A manager that stops needs no report.
+        let _ = self.0.outbox.arrivals.send(Arrival::Answer(node)).await;
+    }
+
     /// Managers accepted before a state is known, see [`crate::admission`].
     pub(crate) fn trusted(&self) -> &[NodeId] {
         &self.0.trusted

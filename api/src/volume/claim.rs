@@ -143,10 +143,9 @@ impl VolumeClaim {
             CopyState::SetAside => self.moved_from,
             CopyState::Moving(..) => Some(self.mover()),
             CopyState::Dismissed(_) => self.replication.dismissed.map(|(_, node)| node),
-            CopyState::Lease(_, Request::Expire(_) | Request::Decline) => self.replication.node(),
-            CopyState::Lease(_, Request::Release(_)) if node != self.node => {
-                self.replication.node()
-            }
+            CopyState::Lease(_, Request::Protect) => Some(self.node),
+            CopyState::Lease(_, Request::Release(_)) if node == self.node => Some(node),
+            CopyState::Lease(..) => self.replication.node(),
             _ => Some(self.node),
         };
         reporter == Some(node) && report.copy == self.copy

@@ -8,7 +8,7 @@
 //!        └──────────────────────────────────────────────────────┴─────────── or the home is back
 //! ```
 //! An *armed* home lets its tasks send only until the end of its lease, which the standby renews. A *barred*
-//! standby renews nothing.
+//! standby renews nothing. A planned absence of either is on record at the standby, as a [`Parting`].
 //!
 //! Owns: the decisions of home and standby, and the effect of their requests on the claim.
 //! Invariants: every change of the phase begins a new *round*, and a request counts only in the round in which
@@ -61,6 +61,32 @@ pub enum Request {
     Expire(Time),
     /// Of the standby: it has no whole copy.
     Decline,
+    /// Of the standby: a failover would lose what was written before a planned absence.
+    Refuse,
+    /// As [`Self::Expire`], with all changes of a home that has signed off.
+    Inherit(Time),
+}
+
+/// Planned absence of the home or of the standby. The standby has it on disk until it grants the next lease to a home
+/// that stays, so that it counts without a leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Parting {
+    /// The home may have changes that the standby lacks.
+    Announced,
+    /// The standby has the last changes, and waits this long for the return of the home.
+    Completed(Nanos),
+}
+
+impl Parting {
+    /// Changes the step that [`Protection::at_standby`] has decided for a failover.
+    pub fn amend(self, step: Step, quiet: Nanos) -> Step {
+        match (step, self) {
+            (Step::Ask(Request::Expire(_)), Self::Announced) => Step::Ask(Request::Refuse),
+            (Step::Ask(Request::Expire(_)), Self::Completed(wait)) if quiet < wait => Step::Wait,
+            (Step::Ask(Request::Expire(at)), Self::Completed(_)) => Step::Ask(Request::Inherit(at)),
+            _ => step,
+        }
+    }
 }
 
 /// What a node does next.
@@ -96,8 +122,12 @@ impl Protection {
                 let round = round.max(past);
                 Self { round, ..self }.enter(Phase::Unprotected)
             }
-            (Request::Expire(snapshot), Phase::Promoting) => self.enter(Phase::Expired(snapshot)),
-            (Request::Decline, Phase::Promoting) => self.enter(Phase::Unprotected),
+            (Request::Expire(snapshot) | Request::Inherit(snapshot), Phase::Promoting) => {
+                self.enter(Phase::Expired(snapshot))
+            }
+            (Request::Decline | Request::Refuse, Phase::Promoting) => {
+                self.enter(Phase::Unprotected)
+            }
             _ => self,
         }
     }

@@ -27,6 +27,9 @@ pub struct Standby {
     pub window: Option<Nanos>,
     /// Changes with the tasks' templates, so that the standby hears of new images.
     pub templates: u64,
+    /// Both nodes and all managers know [`Feature::Goodbyes`](crate::feature::Feature::Goodbyes).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub knows_partings: bool,
 }
 
 /// State of a standby's copy, as the home reports it.
@@ -49,7 +52,7 @@ pub struct Promotion {
     pub epoch: u64,
     /// By the wall clock.
     pub at: Time,
-    /// Later writes are lost; none if each commit has waited for the standby.
+    /// Later writes are lost; none if the standby has got all of them.
     pub snapshot: Option<Time>,
 }
 
@@ -70,6 +73,9 @@ pub struct Replication {
     /// An earlier standby, until it has deleted its copy.
     pub dismissed: Option<(JobId, NodeId)>,
     pub promotion: Option<Promotion>,
+    /// The standby of the promotion in progress has all changes of the home.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub has_last_changes: bool,
 }
 
 impl Replication {
@@ -109,6 +115,9 @@ impl Replication {
         let next = self.protection.after(round, request);
         if request == Request::Decline && next != self.protection {
             self.progress = StandbyProgress::Copying;
+        }
+        if next != self.protection {
+            self.has_last_changes = matches!(request, Request::Inherit(_));
         }
         if request != Request::Protect || has_window {
             self.protection = next;

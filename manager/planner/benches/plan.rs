@@ -75,6 +75,7 @@ fn node(counter: &mut u64) -> Node {
             state: NodeState::Ready,
             message: String::new(),
             addr: String::new(),
+            goodbye: None,
         },
         manager: None,
     }

@@ -267,6 +267,7 @@ impl World {
             state,
             message: String::new(),
             addr: "127.0.0.1".into(),
+            goodbye: None,
         };
         self.apply(vec![Change::NodeStatus {
             id: node_id(number),

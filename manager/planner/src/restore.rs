@@ -32,6 +32,7 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
                 state: NodeState::Unknown,
                 message: Store::RESTORED.into(),
                 addr: node.status.addr.clone(),
+                goodbye: None,
             },
         })
         .collect();
@@ -111,6 +112,7 @@ impl Recovery {
                 state: NodeState::Down,
                 message: "it did not answer when the swarm was restored".into(),
                 addr: node.status.addr.clone(),
+                goodbye: None,
             };
             changes.push(Change::NodeStatus {
                 id: node.id,

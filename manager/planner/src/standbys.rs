@@ -12,7 +12,6 @@ use wsw_api::object::Service;
 use wsw_api::offline::Offline;
 use wsw_api::spec::{Mount, MountKind, ServiceSpec};
 use wsw_api::time::Nanos;
-use wsw_api::volume::lease::Phase;
 use wsw_api::volume::settings;
 use wsw_api::volume::{ClaimState, StandbyProgress, VolumeClaim};
 
@@ -97,21 +96,5 @@ pub fn behind(view: &Store, claim: &VolumeClaim) -> Option<String> {
         StandbyProgress::Behind(_) if is_homeless(view, claim) => None,
         StandbyProgress::Behind(reason) => Some(reason.clone()),
         _ => None,
-    }
-}
-
-/// Returns the reason why a volume lacks the standby or the protection that its labels ask for.
-pub fn unprotected(view: &Store, claim: &VolumeClaim) -> Option<String> {
-    let own = &claim.replication;
-    let has_window = own.standby.as_ref().is_some_and(|it| it.window.is_some());
-    match &own.progress {
-        _ if own.protection.phase != Phase::Unprotected => None,
-        _ if is_homeless(view, claim) && view.standby_with_copy(claim).is_some() => {
-            Some("it takes over only after `wsw volume promote`".into())
-        }
-        _ if !has_window => own.obstacle.clone(),
-        StandbyProgress::Copying => Some("the first copy is not complete".into()),
-        StandbyProgress::Current => Some("its home has no lease yet".into()),
-        StandbyProgress::Unfenced(why) | StandbyProgress::Behind(why) => Some(why.clone()),
     }
 }

@@ -8,12 +8,16 @@ use crate::{Store, access, kept, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::{Kind, Name};
+use wsw_api::api_socket::DOCKER_PATHS;
 use wsw_api::feature::Feature;
+use wsw_api::host_labels;
 use wsw_api::image::Image;
 use wsw_api::labels;
 use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
-use wsw_api::spec::{Annotations, Availability, Mount, ServiceMode, ServiceSpec};
+use wsw_api::spec::{
+    Annotations, Availability, ContainerSpec, Mount, MountKind, ServiceMode, ServiceSpec,
+};
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{ClaimState, Kinship, VolumeClaim, WantedImage, settings};
 use wsw_api::{DesiredState, NodeId, ServiceId, Task, TaskId, TaskState};
@@ -378,9 +382,26 @@ pub(crate) fn images(
                 name: mounted.template.spec.container.image.clone(),
                 auth: auth.and_then(|row| row.current),
                 from_home: is_confined(view, &service.spec).then_some(id),
+                paths: needed_paths(&mounted.template.spec.container),
             })
     });
     wanted.collect()
+}
+
+/// Returns the paths of a node without which a task does not start there, or starts on an empty directory.
+fn needed_paths(container: &ContainerSpec) -> Vec<String> {
+    let binds = container
+        .mounts
+        .iter()
+        .filter(|it| it.kind == MountKind::Bind);
+    let mut host = wsw_api::standalone::HostOptions::default();
+    // The labels were checked when they were written.
+    let _ = host_labels::apply(&container.labels, &mut host, &mut Default::default());
+    let devices = host.devices.into_iter().map(|it| it.path);
+    let paths = binds.map(|it| it.source.clone()).chain(devices);
+    // The node finds its own socket, and fills in placeholders.
+    let is_literal = |path: &String| !DOCKER_PATHS.contains(&path.as_str()) && !path.contains("{{");
+    paths.filter(is_literal).collect()
 }
 
 /// Use of one volume by the services that claims can bind.

@@ -60,6 +60,8 @@ pub enum Arrival {
     Opened(ConnectionId, WorkerLink),
     Frame(ConnectionId, WorkerFrame),
     Closed(ConnectionId),
+    /// The machine of a node has answered a knock.
+    Answer(NodeId),
 }
 
 /// Channel to a worker. Dropping it closes the connection.

@@ -81,6 +81,7 @@ impl Desk {
                 state: NodeState::Ready,
                 message: String::new(),
                 addr: "127.0.0.1".into(),
+                goodbye: None,
             },
             manager: None,
         };

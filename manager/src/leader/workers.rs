@@ -133,6 +133,10 @@ impl Workers {
                 self.close(id);
                 Vec::new()
             }
+            Arrival::Answer(node) => {
+                self.sessions.answered(node, now);
+                Vec::new()
+            }
             Arrival::Frame(id, frame) => self.frame(id, frame, view, now, mint),
         }
     }

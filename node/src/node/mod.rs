@@ -22,6 +22,7 @@ mod endpoints;
 mod force_new_cluster;
 pub(crate) mod image_events;
 mod keyvalue;
+mod knocks;
 mod leave;
 pub(crate) mod local_networks;
 mod log_drivers;
@@ -62,6 +63,7 @@ use tracing::warn;
 use wsw_api::event::Event;
 use wsw_api::id::UserId;
 use wsw_api::object::NodeDescription;
+use wsw_api::presence::Goodbye;
 use wsw_api::problem::Warning;
 use wsw_api::trust::Trust;
 use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
@@ -442,10 +444,9 @@ impl Node {
         self.containers().get(id)
     }
 
-    /// Stops all tasks and containers in order, before [`Self::stop`] on a machine that powers off.
+    /// Stops all tasks and containers in order, before [`Self::close`] on a machine that powers off.
     pub async fn shut_down(&self) {
-        // A failover would lose the last writes of a node that is only rebooted.
-        self.runtime.volumes().release_leases().await;
+        self.runtime.volumes().sign_off(Goodbye::ShuttingDown).await;
         let plugins = self.plugin_containers();
         let tasks = async {
             if let Some(worker) = self.worker() {
@@ -458,11 +459,21 @@ impl Node {
         );
         // They have served the volumes of the others.
         self.standalones.shut_down(|id| plugins.contains(id)).await;
+        self.runtime
+            .volumes()
+            .hand_over(Goodbye::ShuttingDown)
+            .await;
     }
 
     /// Stops the node; tasks keep running, and only shims without tasks exit.
     pub async fn stop(&self) {
-        self.runtime.volumes().release_leases().await;
+        self.runtime.volumes().sign_off(Goodbye::Restarting).await;
+        self.runtime.volumes().hand_over(Goodbye::Restarting).await;
+        self.close().await;
+    }
+
+    /// Ends the node's sessions and closes its files.
+    pub async fn close(&self) {
         self.standalones.close();
         let member = self.member.write().take();
         let relay = self.relay.lock().take();

@@ -278,6 +278,7 @@ impl Node {
                         wsw_certificates::keep(manager.clone()),
                         Box::pin(wsw_manager::job_calls::move_addresses(manager.clone())),
                         wsw_alerts::keep(manager.clone()),
+                        super::knocks::keep(manager.clone()),
                         Box::pin(super::delivery::keep(node.clone(), manager.clone())),
                         super::backup_keys::keep(node.clone(), manager.clone(), bindings.clone()),
                         swarm_backups::keep(node, manager, bindings),

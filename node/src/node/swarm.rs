@@ -18,6 +18,7 @@ use std::time::Duration;
 use tracing::info;
 use wsw_api::join::JoinRequest;
 use wsw_api::object::NodeState;
+use wsw_api::presence::Goodbye;
 use wsw_api::spec::NodeRole;
 use wsw_api::worker_only::{IS_WORKER_ONLY, Part};
 use wsw_api::{ClusterId, Error, NodeId};
@@ -243,6 +244,8 @@ impl Node {
         Membership::remove(&self.paths).map_err(|error| {
             Error::internal(format!("cannot remove the membership record: {error}"))
         })?;
+        self.runtime.volumes().sign_off(Goodbye::Leaving).await;
+        self.runtime.volumes().hand_over(Goodbye::Leaving).await;
         *self.member.write() = None;
         self.workers.send_replace(None);
         self.managers.send_replace(None);

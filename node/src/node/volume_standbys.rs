@@ -15,12 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::NodeId;
 use wsw_api::id::JobId;
 use wsw_api::time::Nanos;
-use wsw_api::volume::lease::RENEWAL_INTERVAL;
+use wsw_api::volume::lease::{Parting, RENEWAL_INTERVAL};
 use wsw_net::{Close, Connection, FrameReceiver, FrameSender, Handler, Protocol};
 use wsw_runtime::volumes::{Duty, Refusal, Volumes};
 use wsw_shim_common::lease;
@@ -45,6 +45,8 @@ enum Request {
     Renew(JobId),
     /// Of a manager.
     Ages,
+    /// Of a home that goes, in place of [`Self::Renew`].
+    Part(JobId, Parting),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -163,7 +165,9 @@ async fn renew(
     let mut link = Link::dial(node, standby).await?;
     loop {
         let (requested, begun) = (lease::now(), Instant::now());
-        let Answer::Lease(answer) = link.ask(Request::Renew(id)).await? else {
+        let parting = volumes.parting(id);
+        let request = parting.map_or(Request::Renew(id), |it| Request::Part(id, it));
+        let Answer::Lease(answer) = link.ask(request).await? else {
             return Err("its answer is no lease".into());
         };
         let interval = match answer {
@@ -171,7 +175,7 @@ async fn renew(
             _ => Duration::from_nanos(RENEWAL_INTERVAL),
         };
         volumes.record_grant(id, requested, answer);
-        sleep_until(begun + interval).await;
+        (volumes.rest_after(id, parting, interval.saturating_sub(begun.elapsed()))).await;
     }
 }
 
@@ -204,7 +208,7 @@ async fn follow(
 
 /// Keeps the images of a standby's tasks on this node, so that a failover does not wait for them.
 async fn fetch_images(node: &Weak<Node>, volumes: &Volumes, id: JobId) {
-    let (mut fetched, mut next) = (Vec::new(), Instant::now());
+    let (mut fetched, mut next, mut failure) = (Vec::new(), Instant::now(), None);
     while let Some(runtime) = node.upgrade().map(|node| node.runtime.clone()) {
         let wanted = volumes.standby_images(id);
         if wanted != fetched || next <= Instant::now() {
@@ -222,12 +226,26 @@ async fn fetch_images(node: &Weak<Node>, volumes: &Volumes, id: JobId) {
                     IMAGE_RETRY_DELAY
                 };
             let why = result.err().map(|it| wsw_api::volume::cut(&it.to_string()));
-            volumes.set_image_state(id, why.map(Refusal::NoImage));
-            fetched = wanted;
+            (fetched, failure) = (wanted, why.map(Refusal::NoImage));
         }
+        let paths = fetched
+            .iter()
+            .flat_map(|(_, images)| images)
+            .flat_map(|it| &it.paths);
+        let missing = first_missing(paths.cloned().collect()).await;
+        volumes.set_image_state(id, failure.clone().or(missing.map(Refusal::NoPath)));
         drop(runtime);
         sleep(RETRY_DELAY).await;
     }
+}
+
+async fn first_missing(paths: Vec<String>) -> Option<String> {
+    for path in paths {
+        if !tokio::fs::try_exists(&path).await.unwrap_or(false) {
+            return Some(wsw_api::volume::cut(&path));
+        }
+    }
+    None
 }
 
 /// Returns the age of each copy that a node keeps as a standby; none of a node that does not answer.
@@ -261,11 +279,25 @@ impl Server {
             .ok()?;
         let mut answers = FrameSender::<Answer>::new(send, MAX_FRAME);
         let mut requests = FrameReceiver::<Request>::new(receive, MAX_FRAME);
+        let grant = async |id, parting| {
+            let volumes = volumes.clone();
+            let granted =
+                tokio::task::spawn_blocking(move || volumes.grant_lease(id, peer, parting));
+            let failed =
+                |error: &_| tracing::warn!(%id, %error, "cannot note the absence of a home");
+            granted
+                .await
+                .ok()?
+                .inspect_err(failed)
+                .ok()
+                .map(Answer::Lease)
+        };
         let id = loop {
             let answer = match requests.next().await.ok()?? {
                 Request::Follow(id) if volumes.is_standby(id, peer) => break id,
                 Request::Follow(_) => return None,
-                Request::Renew(id) => Answer::Lease(volumes.grant_lease(id, peer)),
+                Request::Renew(id) => grant(id, None).await?,
+                Request::Part(id, parting) => grant(id, Some(parting)).await?,
                 Request::Ages => Answer::Ages(volumes.standby_ages()),
             };
             answers.send(&answer).await.ok()?;

@@ -331,6 +331,7 @@ fn first_entry(common: &Common, host: &Host, raft_id: u64) -> Entry {
             state: NodeState::Unknown,
             message: String::new(),
             addr: host.addr.ip().to_string(),
+            goodbye: None,
         },
         manager: Some(ManagerStatus {
             raft_id,

@@ -85,6 +85,7 @@ pub(super) fn add(
             state: NodeState::Unknown,
             message: "Node is joining".to_owned(),
             addr: ip(addr).to_owned(),
+            goodbye: None,
         },
         manager: None,
     };

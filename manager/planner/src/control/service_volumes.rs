@@ -201,6 +201,7 @@ fn check_standbys(view: &Store, spec: &ServiceSpec) -> Result<()> {
     let mut wanted = Vec::new();
     for volume in Volume::all(spec) {
         StandbySettings::check(&volume.places())?;
+        check_fellow(view, &volume)?;
         let Some(settings) = StandbySettings::read(&volume.places()) else {
             continue;
         };
@@ -227,6 +228,31 @@ fn check_standbys(view: &Store, spec: &ServiceSpec) -> Result<()> {
         )),
         None => StandbySettings::check(&own),
     }
+}
+
+/// Refuses a service that would end the failover which another one has asked for.
+fn check_fellow(view: &Store, volume: &Volume<'_>) -> Result<()> {
+    let window = |name: &str| {
+        view.volume_claim(name)?
+            .replication
+            .standby
+            .as_ref()?
+            .window
+    };
+    let name = volume.claimable_name(1).unwrap_or_default();
+    let users = view.volume_users(&name);
+    let mut others = users.iter().filter_map(|id| view.service(id));
+    let owner =
+        others.find(|it| it.name() != volume.spec.annotations.name && standbys::has_label(it));
+    let Some((owner, window)) = owner.zip(window(&name)) else {
+        return Ok(());
+    };
+    standbys::check_fence(view, volume.spec, window).map_err(|why| {
+        Error::conflict(format!(
+            "this would end the failover of volume {name}, which service {} asks for: {why}",
+            owner.name()
+        ))
+    })
 }
 
 /// Warns of the ways in which claims make a service differ from what its spec suggests.

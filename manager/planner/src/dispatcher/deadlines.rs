@@ -36,6 +36,8 @@ pub(super) enum Reason {
     NewLeader,
     /// It announced a restart.
     Restarting,
+    /// Its daemon has not come back, but its machine answers knocks.
+    Away,
     /// Its daemon has connected, and sends the hello once it has adopted its tasks.
     Adopting,
 }
@@ -47,6 +49,7 @@ impl Reason {
             Self::Silent => "heartbeat failure",
             Self::NewLeader => "heartbeat failure for node in \"unknown\" state",
             Self::Restarting => "node did not come back from its restart",
+            Self::Away => "its machine went silent while its daemon was stopped",
             Self::Adopting => "node connected, but did not begin its session",
         }
     }

@@ -147,7 +147,10 @@ fn service_row(view: &Store, id: &ServiceId) -> Option<ServiceEndpoint> {
     // Other tasks leave a node that is down.
     let is_kept = !view.offline(id).is_replace();
     let is_silent_home = |node: &NodeId| {
-        view.is_down(node) && (is_kept || view.volume_claims_on(node).next().is_some())
+        !view.is_reachable(id, node)
+            && (is_kept
+                || view.carries_packets(node)
+                || view.volume_claims_on(node).next().is_some())
     };
     // Includes nodes where no task runs yet: a client may wait a moment for one.
     let nodes: Vec<(NodeId, u32)> = view

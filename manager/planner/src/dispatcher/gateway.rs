@@ -315,7 +315,9 @@ fn frames(changes: impl Iterator<Item = (Key, Option<Row>)>) -> Vec<TableRows> {
 fn task_row(view: &Store, task: &Task) -> Option<(Key, TaskRow)> {
     let is_serving = task.status.state == TaskState::Running && task.desired.wants_run();
     let row = TaskRow {
-        node: task.node.filter(|node| is_serving && !view.is_down(node))?,
+        node: task
+            .node
+            .filter(|node| is_serving && view.is_reachable(&task.service, node))?,
         slot: task.slot,
         shim: None,
         template: Some(task.template),

@@ -9,7 +9,7 @@
 //!
 //! ```text
 //!   Hello ──> live ──frames──> live ──deadline──> (unknown, when many are silent at once) ──> down
-//!                     └──Goodbye: leaving ──> down     restarting ──> unknown for 8 s ──> down
+//!                     └──Goodbye: leaving ──> down     restarting ──> unknown for 8 s ──> down (`goodbyes`)
 //! ```
 
 mod assignments;
@@ -20,6 +20,7 @@ mod encoded;
 mod endpoints;
 mod frames;
 mod gateway;
+mod goodbyes;
 mod heartbeat;
 mod networks;
 mod node_changes;
@@ -53,7 +54,8 @@ use wsw_api::gateway::requests::Requests;
 use wsw_api::id::{NodeId, ServiceId, SessionId, SourceId};
 use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
 use wsw_api::offline::Offline;
-use wsw_api::session::{Goodbye, MAX_LOADS, MAX_STATUSES, WorkerFrame};
+use wsw_api::presence::{Goodbye, Presence};
+use wsw_api::session::{MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
 use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress, cut};
 
@@ -61,9 +63,8 @@ use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress, cut};
 pub const REPLACED: &str = "a newer session of this node began; if this machine did not restart, another one uses its identity";
 /// Reason sent to a node that was removed from the cluster.
 pub const REMOVED: &str = "the node was removed from the cluster";
-/// Time for which a restarting node keeps its tasks, unless the time-out of silent nodes is longer.
-/// A daemon restarts within two seconds; one that was stopped for good sends the same goodbye, and
-/// its tasks should run elsewhere within ten.
+/// Time for which a restarting node is not down, and for which the answer to a knock counts, unless the time-out of
+/// silent nodes is longer. A daemon restarts within two seconds.
 const RESTART_GRACE_PERIOD: Nanos = 8 * SECOND;
 /// Time that a daemon which has connected gets for the adoption of its tasks.
 const ADOPTION_GRACE_PERIOD: Nanos = 60 * SECOND;
@@ -133,6 +134,8 @@ pub struct Sessions {
     exposed_paths: BTreeSet<String>,
     /// Last change of each node's description, which the state may still lack.
     described: BTreeMap<NodeId, Arc<NodeDescription>>,
+    /// Nodes whose daemons have stopped, each with the time until which its machine counts as up.
+    away: BTreeMap<NodeId, Time>,
 }
 
 /// One worker's session.
@@ -150,6 +153,7 @@ impl Session {
             state: NodeState::Ready,
             message: String::new(),
             addr: self.addr.clone(),
+            goodbye: None,
         };
         Change::NodeStatus { id: node, status }
     }
@@ -202,10 +206,16 @@ impl Sessions {
         self.tables.follow_hubs(view, services);
         let patience = self.patience(view);
         let mut changes = Vec::new();
-        for node in view
-            .nodes()
-            .filter(|node| node.status.state != NodeState::Down)
-        {
+        for node in view.nodes() {
+            if node.status.presence() == Presence::SignedOff(Goodbye::Restarting) {
+                self.away.insert(node.id, now);
+                self.deadlines
+                    .set(node.id, now.after(patience), Reason::Restarting);
+                continue;
+            }
+            if node.status.state == NodeState::Down {
+                continue;
+            }
             self.deadlines
                 .set(node.id, now.after(patience), Reason::NewLeader);
             if node.status.state != NodeState::Unknown {
@@ -256,6 +266,7 @@ impl Sessions {
             sent: AssignmentSet::new(boot, announced(description)),
         };
         self.unsent.insert(node);
+        self.away.remove(&node);
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut changes = vec![Change::NodeSession { id: node, session }];
         changes.extend(self.describe(known, description));
@@ -411,34 +422,6 @@ impl Sessions {
         Some(ended)
     }
 
-    fn goodbye(&mut self, view: &Store, node: NodeId, why: Goodbye, now: Time) -> Vec<Change> {
-        self.end(&node);
-        let (state, message) = match why {
-            Goodbye::Leaving => {
-                self.deadlines.clear(&node);
-                (NodeState::Down, Store::LEAVING)
-            }
-            Goodbye::ShuttingDown => {
-                self.deadlines.clear(&node);
-                (NodeState::Down, Store::SHUTTING_DOWN)
-            }
-            Goodbye::Restarting => {
-                self.deadlines.set(
-                    node,
-                    now.after(RESTART_GRACE_PERIOD.max(self.heartbeat.timeout)),
-                    Reason::Restarting,
-                );
-                (NodeState::Unknown, "node is restarting")
-            }
-        };
-        let stays_awaited = why == Goodbye::Restarting && view.awaited_nodes().contains(&node);
-        view.node(&node)
-            .filter(|_| !stays_awaited)
-            .map(|known| status(node, state, message, &known.status))
-            .into_iter()
-            .collect()
-    }
-
     /// Renews the deadline of a node that is known to be alive without a frame.
     pub fn keep_alive(&mut self, node: NodeId, now: Time) {
         if let Some(why) = self.deadlines.reason(&node) {
@@ -475,11 +458,15 @@ impl Sessions {
                     "no heartbeat came in time; begin a new session".to_owned(),
                 ));
             }
-            // If the state says down, a change to ready is still waiting for the log.
-            let is_news =
-                |node: &&Arc<Node>| state == NodeState::Down || node.status.state != state;
-            if let Some(node) = view.node(&id).filter(is_news) {
-                changes.push(status(id, state, message, &node.status));
+            let Some(node) = view.node(&id) else { continue };
+            match self.stays_away(view, node, state, now) {
+                Some(status) if status == node.status => {}
+                Some(status) => changes.push(Change::NodeStatus { id, status }),
+                // If the state says down, a change to ready is still waiting for the log.
+                None if state == NodeState::Down || node.status.state != state => {
+                    changes.push(status(id, state, message, &node.status));
+                }
+                None => {}
             }
         }
         changes

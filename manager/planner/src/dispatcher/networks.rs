@@ -15,7 +15,7 @@ use crate::store::{ChangeSet, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::{NetworkId, NodeId, ServiceId, TaskId};
-use wsw_api::object::{Node, NodeState, Service};
+use wsw_api::object::{Node, Service};
 use wsw_api::overlay::shim::{MAX_ALIAS_BYTES, alias_bytes};
 use wsw_api::overlay::{NetworkRow, ServiceRow, TaskRow};
 use wsw_api::placeholders::{Fields, check_hostname};
@@ -351,7 +351,7 @@ fn task_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRow> {
     let mut addresses = view.addresses(id).iter();
     let own = addresses.find(|own| own.network == network)?;
     let node = view.node(&task.node?)?;
-    let is_down = node.status.state == NodeState::Down;
+    let is_down = !view.is_reachable(&task.service, &node.id);
     // Without the row, open connections are reset. Their clients would otherwise retransmit for a quarter
     // of an hour before they reach the successor.
     if is_down && !task.desired.wants_run() {
@@ -396,7 +396,7 @@ fn container_row(view: &Store, network: NetworkId, id: &TaskId) -> Option<TaskRo
         address: found.address,
         name: found.names.first().cloned().unwrap_or_default(),
         hostname: String::new(),
-        serving: node.status.state != NodeState::Down,
+        serving: view.carries_packets(&node.id),
         relayed: !has_interfaces(node),
         ipv6: None,
     })

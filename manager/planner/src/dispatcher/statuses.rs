@@ -13,6 +13,7 @@ pub(super) fn status(id: NodeId, state: NodeState, message: &str, old: &NodeStat
             state,
             message: message.to_owned(),
             addr: old.addr.clone(),
+            goodbye: None,
         },
     }
 }

@@ -435,6 +435,35 @@ fn goodbye_determines_the_node_state() {
 }
 
 #[test]
+fn a_stopped_daemon_is_signed_off_while_its_machine_answers() {
+    use wsw_api::presence::Presence;
+    let (mut desk, node) = (Desk::new(1), node_id(1));
+    desk.world = World::latest(1);
+    let (session, start) = (desk.hello(1), desk.world.now);
+    let frame = WorkerFrame::Goodbye(Goodbye::Restarting);
+    let effects = (desk.sessions).receive(&desk.world.store, node, session, frame, start);
+    desk.commit(effects.unwrap().changes);
+
+    for second in 1..=60 {
+        let (store, now) = (desk.world.store.clone(), start.after(second * SECOND));
+        if second == 20 {
+            assert_eq!(desk.sessions.lead(&store, now), []);
+        }
+        if second <= 40 {
+            desk.sessions.answered(node, now);
+        }
+        let changes = desk.sessions.expire(&store, now);
+        desk.world.apply(changes);
+        let expected = match second {
+            ..48 => Presence::SignedOff(Goodbye::Restarting),
+            _ => Presence::Failed,
+        };
+        assert_eq!(desk.world.store.presence(&node), Some(expected), "{second}");
+        assert_eq!(desk.world.store.is_down(&node), second >= 8);
+    }
+}
+
+#[test]
 fn a_new_leader_waits_for_its_nodes() {
     let store = cluster(2);
     let mut sessions = Sessions::new(Heartbeat::default());

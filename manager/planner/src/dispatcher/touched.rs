@@ -199,6 +199,7 @@ impl Sessions {
             None => {
                 self.deadlines.clear(node);
                 self.described.remove(node);
+                self.away.remove(node);
                 if let Some(session) = self.end(node) {
                     self.closed.push((*node, session.id, REMOVED.to_owned()));
                 }

@@ -165,7 +165,9 @@ fn a_stopped_reader_has_no_command_before_a_backup() {
     reader.task.container.mounts[0].read_only = true;
     let reader = world.create(reader);
     let db = world.create(with_hook("db", "shop", "dump"));
-    world.update(reader, |spec| spec.mode = wsw_api::spec::ServiceMode::Replicated { replicas: 0 });
+    world.update(reader, |spec| {
+        spec.mode = wsw_api::spec::ServiceMode::Replicated { replicas: 0 }
+    });
 
     let hooks = hooks(&mut world).unwrap();
     assert_eq!(hooks.len(), 1);

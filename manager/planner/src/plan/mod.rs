@@ -32,6 +32,7 @@ mod nodes;
 mod one_off;
 mod overlap;
 pub(crate) mod promotions;
+pub mod protection;
 mod rebalance;
 mod removal;
 mod replicated;

@@ -115,6 +115,24 @@ pub(super) struct Row<'a> {
 }
 
 impl<'a> Row<'a> {
+    pub(super) fn new(view: &Store, node: &'a Arc<Node>) -> Self {
+        let (has, load) = (node.description.resources, view.load(&node.id));
+        let free = Resources {
+            nano_cpus: has.nano_cpus.saturating_sub(load.nano_cpus),
+            memory_bytes: has.memory_bytes.saturating_sub(load.memory_bytes),
+            pids: 0,
+        };
+        Self {
+            node,
+            active: load.active,
+            containers: load.containers,
+            free,
+            holds: Some(has.pids).filter(|most| *most > 0),
+            ports: BTreeSet::new(),
+            generic: None,
+        }
+    }
+
     pub(super) fn is_available(&self) -> bool {
         takes_tasks(self.node)
     }
@@ -178,24 +196,7 @@ pub(super) struct Table<'a> {
 
 impl<'a> Table<'a> {
     pub(super) fn new(view: &'a Store) -> Self {
-        let rows = view.nodes().map(|node| {
-            let (has, load) = (node.description.resources, view.load(&node.id));
-            let free = Resources {
-                nano_cpus: has.nano_cpus.saturating_sub(load.nano_cpus),
-                memory_bytes: has.memory_bytes.saturating_sub(load.memory_bytes),
-                pids: 0,
-            };
-            let holds = Some(has.pids).filter(|most| *most > 0);
-            Row {
-                node,
-                active: load.active,
-                containers: load.containers,
-                free,
-                holds,
-                ports: BTreeSet::new(),
-                generic: None,
-            }
-        });
+        let rows = view.nodes().map(|node| Row::new(view, node));
         Self {
             rows: rows.collect(),
             budgets: Budgets::new(view),

@@ -61,7 +61,11 @@ fn update_skips_an_offline_node_and_reaches_it_later() {
 fn drain_leave_or_label_releases_the_task() {
     let releases: [fn(&mut World, ServiceId); 3] = [
         |world, _| set_availability(world, 1, Availability::Drain),
-        |world, _| world.set_node(1, |node| node.status.message = crate::Store::LEAVING.into()),
+        |world, _| {
+            world.set_node(1, |node| {
+                node.status.goodbye = Some(wsw_api::presence::Goodbye::Leaving)
+            })
+        },
         |world, id| world.update(id, |spec| spec.annotations.labels.clear()),
     ];
     for release in releases {

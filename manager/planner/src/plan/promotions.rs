@@ -5,10 +5,9 @@
 //! request, a promotion begins only if all of them are protected.
 
 use super::emit::Piece;
-use super::groups::Groups;
 use super::loops::Input;
 use super::moves::{arrive, home_trouble, piece, put};
-use super::nodes::Table;
+use super::protection::is_protected;
 use crate::volumes::node_name;
 use crate::{Mint, Store, standbys};
 use std::collections::BTreeSet;
@@ -82,7 +81,9 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
         return pieces;
     }
     let is_concerned = |claim: &VolumeClaim| {
-        claim.replication.protection.is_promoting() || may_fail_over(view, claim)
+        let protection = claim.replication.protection;
+        protection.is_promoting()
+            || (protection.phase == Phase::Protected && home_trouble(view, &claim.node).is_some())
     };
     for claim in view.replicated_volumes().filter(|it| is_concerned(it)) {
         let Some(standby) = (claim.replication.standby.as_ref()).filter(|it| seen.insert(it.id))
@@ -95,7 +96,7 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
             .any(|it| it.replication.protection.is_promoting())
         {
             advance(view, claim, standby, now)
-        } else if can_take_over(view, claim, standby) {
+        } else if is_protected(view, claim) {
             begin(&all)
         } else {
             Vec::new()
@@ -103,29 +104,6 @@ pub(super) fn pieces(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
         pieces.extend((!changes.is_empty()).then(|| piece(changes)));
     }
     pieces
-}
-
-fn is_protected(view: &Store, claim: &VolumeClaim) -> bool {
-    claim.replication.protection.phase == Phase::Protected
-        && claim.moving.is_none()
-        && !view.is_outdated(claim)
-}
-
-/// True for a protected volume whose home is gone.
-fn may_fail_over(view: &Store, claim: &VolumeClaim) -> bool {
-    is_protected(view, claim) && home_trouble(view, &claim.node).is_some()
-}
-
-/// True if the standby can take over all volumes of the claim's group.
-fn can_take_over(view: &Store, claim: &VolumeClaim, standby: &Standby) -> bool {
-    // Services may have changed since the home is down.
-    let (group, table) = (Groups::new(view).of(claim), Table::new(view));
-    let window = group.settings.and_then(|settings| settings.window);
-    let row = table.find(&standby.node).and_then(|at| table.rows.get(at));
-    group.standby().is_some()
-        && group.claims.values().all(|claim| is_protected(view, claim))
-        && window >= standby.window
-        && row.is_some_and(|row| group.check_standby(row, None).is_ok())
 }
 
 /// Next step of a promotion. It waits for a standby that is down.
@@ -146,7 +124,8 @@ fn advance(view: &Store, first: &VolumeClaim, standby: &Standby, now: Time) -> V
         let Phase::Expired(snapshot) = claim.replication.protection.phase else {
             return None;
         };
-        let is_whole = claim.replication.was_protected && standby.window == Some(0);
+        let own = &claim.replication;
+        let is_whole = own.has_last_changes || (own.was_protected && standby.window == Some(0));
         let promotion = Promotion {
             from: claim.node,
             epoch: claim.copy.epoch,
@@ -156,6 +135,7 @@ fn advance(view: &Store, first: &VolumeClaim, standby: &Standby, now: Time) -> V
         Some(put(claim, |claim| {
             arrive(view, claim, standby.node, Some(standby.id));
             claim.replication.promotion = Some(promotion);
+            claim.replication.has_last_changes = false;
         }))
     };
     let changes: Option<Vec<Change>> = all.iter().map(promote).collect();

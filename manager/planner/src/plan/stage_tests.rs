@@ -1,7 +1,6 @@
 //! Tests of updates in stages.
 
 use super::update_tests::{new_tasks, running, set_image, status};
-use crate::Store;
 use crate::fixture::{World, node_id, spec};
 use proptest::prelude::*;
 use std::collections::BTreeSet;
@@ -207,7 +206,10 @@ fn ring_without_a_node_that_answers_proves_nothing() {
 fn silence_after_the_update_is_a_failure_and_a_goodbye_is_none() {
     for (message, state) in [
         ("", UpdateState::Paused),
-        (Store::SHUTTING_DOWN, UpdateState::Completed),
+        (
+            wsw_api::presence::Goodbye::ShuttingDown.message(),
+            UpdateState::Completed,
+        ),
     ] {
         let (mut world, id) = updating(6, fleet(), |_| {});
         pass(&mut world, 20);

@@ -3,7 +3,7 @@
 use super::claim_tests::{PRESENT, report, set_availability, wanted, with_volume};
 use super::demand_tests::{lack, regain};
 use crate::fixture::{World, node_id};
-use crate::{standbys, strays};
+use crate::strays;
 use wsw_api::ability::Ability;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
@@ -206,7 +206,8 @@ fn standby_is_replaced_after_a_while_or_when_it_is_unfit() {
     world.update(id, |spec| label(spec, STANDBY_APART, "node.labels.rack"));
     world.settle();
     let why =
-        standbys::unprotected(&world.store, world.store.volume_claim("data").unwrap()).unwrap();
+        super::protection::unprotected(&world.store, world.store.volume_claim("data").unwrap())
+            .unwrap();
     assert_eq!(why, "n3 has no other value of the label rack than the home");
     ask(&mut world, 1, &BOTH, Request::Protect);
     assert_eq!(phase(&world), Phase::Unprotected);
@@ -241,7 +242,7 @@ fn only_copy_is_recommended_and_not_given_up() {
     set_state(&mut world, 1, NodeState::Down);
     let (view, claim) = (&world.store, world.store.volume_claim("data").unwrap());
     let mut texts = vec![
-        standbys::unprotected(view, claim).unwrap(),
+        super::protection::unprotected(view, claim).unwrap(),
         crate::volumes::obstacle(view, claim).unwrap(),
     ];
     for node in (1..=3).map(node_id) {

@@ -203,6 +203,7 @@ impl Choice<'_> {
         let is_unsafe = |window| group.check_failover(node, window).err();
         let obstacle = unfit.or_else(|| is_unsafe(settings.window?));
         let versions = group.templates.values().map(|template| template.version);
+        let knows = |node| check_version(group.view, node, Feature::Goodbyes).is_ok();
         let standby = Standby {
             id,
             node,
@@ -211,6 +212,9 @@ impl Choice<'_> {
             pause: settings.pause,
             window: settings.window.filter(|_| obstacle.is_none()),
             templates: versions.fold(0, u64::wrapping_add),
+            knows_partings: group.view.knows(Feature::Goodbyes)
+                && knows(&group.home)
+                && knows(&node),
         };
         (Some(standby), obstacle)
     }

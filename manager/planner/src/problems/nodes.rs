@@ -5,8 +5,10 @@ use crate::Store;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use wsw_api::object::{Node, NodeState};
+use wsw_api::presence::{Goodbye, Presence};
 use wsw_api::problem::{Kind, Object, Report, Warning};
 use wsw_api::spec::{Availability, NodeRole};
+use wsw_api::task::Task;
 use wsw_api::time::{HOUR, Nanos};
 
 /// From this number on, nodes that are down are one problem.
@@ -80,10 +82,18 @@ fn absence(
     node: &Node,
     name: &dyn Fn(&Node) -> String,
 ) -> Option<Problem> {
-    let is_meant =
-        node.spec.availability == Availability::Drain || node.status.message == Store::LEAVING;
+    let presence = node.status.presence();
+    let is_meant = node.spec.availability == Availability::Drain
+        || presence == Presence::SignedOff(Goodbye::Leaving);
+    let cause = match presence {
+        Presence::SignedOff(Goodbye::Restarting) => {
+            "its daemon was stopped; its tasks run on unwatched, unless you drain it"
+        }
+        Presence::SignedOff(_) => "it was shut down",
+        Presence::Running | Presence::Failed => "the leader has lost contact with it",
+    };
     let (kind, reason) = match node.status.state {
-        NodeState::Down if !is_meant => (Kind::NodeDown, "the leader has lost contact with it"),
+        NodeState::Down if !is_meant => (Kind::NodeDown, cause),
         NodeState::Unknown | NodeState::Disconnected if !is_meant => {
             (Kind::NodeDown, "it is not connected to the leader")
         }
@@ -97,7 +107,9 @@ fn absence(
     found.name = name(node);
     let is_manager = node.spec.role == NodeRole::Manager;
     let mut tasks = view.tasks_on_node(&node.id);
-    if !is_manager && tasks.any(|task| task.is_runnable() && view.is_kept_offline(task)) {
+    let is_site =
+        |task: &Task| view.is_kept_offline(task) && !view.offline(&task.service).is_replace();
+    if !is_manager && tasks.any(|task| task.is_runnable() && is_site(task)) {
         found.delay = Some(OFFLINE_DELAY);
     }
     let verb = if is_manager { "demote" } else { "rm" };

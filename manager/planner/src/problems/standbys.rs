@@ -1,6 +1,7 @@
 //! Problems of standbys, and the news of a failover.
 
 use super::Problem;
+use crate::plan::protection;
 use crate::volumes::node_name;
 use crate::{Store, standbys, volumes};
 use wsw_api::problem::{Kind, Object};
@@ -28,7 +29,7 @@ fn of_standby(view: &Store, claim: &VolumeClaim) -> Option<Problem> {
     let (kind, reason) = match (own.node(), standbys::behind(view, claim)) {
         (None, _) => (Kind::NoStandby, own.obstacle.clone()?),
         (_, Some(reason)) => (Kind::StandbyBehind, reason),
-        _ => (Kind::Unprotected, standbys::unprotected(view, claim)?),
+        _ => (Kind::Unprotected, protection::unprotected(view, claim)?),
     };
     let mut found = Problem::new(subject, kind, reason);
     found.cause = own.node().map(|node| Object::Node.with(node));

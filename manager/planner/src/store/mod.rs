@@ -28,6 +28,7 @@ mod nodes;
 mod pairs;
 mod payload;
 pub(crate) mod places;
+mod presence;
 mod references;
 mod releases;
 mod remains;
@@ -77,8 +78,7 @@ use wsw_api::gateway::certificate::Certificate;
 use wsw_api::id::{NetworkId, NodeId, PayloadId, RequestId, ServiceId, SessionId, TaskId, UserId};
 use wsw_api::keyvalue::Receipt;
 use wsw_api::network::{Network, NetworkAddress};
-use wsw_api::object::{Cluster, Node, NodeState, Service, Template};
-use wsw_api::offline::Offline;
+use wsw_api::object::{Cluster, Node, Service, Template};
 use wsw_api::overlay::ContainerAttachment;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
 use wsw_api::problem::Subject;
@@ -232,36 +232,6 @@ impl Store {
     /// One node.
     pub fn node(&self, id: &NodeId) -> Option<&Arc<Node>> {
         self.nodes.get(id)
-    }
-
-    /// True if the leader has given up waiting for the node.
-    pub fn is_down(&self, id: &NodeId) -> bool {
-        self.node(id)
-            .is_some_and(|node| node.status.state == NodeState::Down)
-    }
-
-    /// Status message of a node that has left the swarm.
-    pub(crate) const LEAVING: &str = "node is leaving";
-
-    /// What happens to the tasks of a service on a node that is down.
-    pub fn offline(&self, service: &ServiceId) -> Offline {
-        let swarm = self
-            .cluster()
-            .map(|cluster| &cluster.spec.annotations.labels);
-        (self.service(service)).map_or_else(Offline::default, |own| Offline::of(&own.spec, swarm))
-    }
-
-    /// True for a task that its node may be running on its own. A node that is drained or has left the
-    /// swarm keeps none, and neither does one that never confirmed the task.
-    pub fn is_kept_offline(&self, task: &Task) -> bool {
-        let is_offline = |node: &Arc<Node>| {
-            node.status.state == NodeState::Down
-                && node.status.message != Self::LEAVING
-                && node.spec.availability != wsw_api::spec::Availability::Drain
-        };
-        (task.node.and_then(|id| self.node(&id))).is_some_and(is_offline)
-            && task.status.state > wsw_api::TaskState::Assigned
-            && !self.offline(&task.service).is_replace()
     }
 
     /// Current session of the node: statuses of other sessions are ignored.
@@ -451,10 +421,10 @@ impl Store {
             .map(|(node, placed)| (*node, *placed))
     }
 
-    /// Number of tasks of the service that run and are wanted, on nodes that are not down.
+    /// Number of tasks of the service that run and are wanted, and get traffic.
     pub fn running_tasks(&self, service: &ServiceId) -> u64 {
         self.placed(service)
-            .filter(|(node, _)| !self.is_down(node))
+            .filter(|(node, _)| self.is_reachable(service, node))
             .map(|(_, placed)| u64::from(placed.running))
             .sum()
     }

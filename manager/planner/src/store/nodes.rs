@@ -6,7 +6,7 @@
 use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::id::NodeId;
-use wsw_api::object::{Node, NodeState};
+use wsw_api::object::Node;
 use wsw_api::spec::NodeRole;
 
 impl Store {
@@ -18,20 +18,6 @@ impl Store {
     /// True if no node can have changed since an earlier state. Takes constant time.
     pub fn has_same_nodes(&self, earlier: &Self) -> bool {
         self.nodes.ptr_eq(&earlier.nodes)
-    }
-
-    /// True if the leader has a session with the node, so that the statuses of its tasks are current.
-    pub fn answers(&self, id: &NodeId) -> bool {
-        (self.node(id)).is_some_and(|node| node.status.state == NodeState::Ready)
-    }
-
-    /// Status message of a node that has said goodbye before its machine powered off.
-    pub(crate) const SHUTTING_DOWN: &str = "node is shutting down";
-
-    /// True if the node is down, and has not announced that.
-    pub(crate) fn has_gone_silent(&self, id: &NodeId) -> bool {
-        let message = self.node(id).map_or("", |node| &node.status.message);
-        self.is_down(id) && ![Self::LEAVING, Self::SHUTTING_DOWN].contains(&message)
     }
 
     /// Status message of a node whose copies of volumes a restored swarm waits for.

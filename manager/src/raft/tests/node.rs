@@ -72,6 +72,7 @@ pub(super) fn put(n: u8, label: usize) -> Entry {
             state: NodeState::Ready,
             message: String::new(),
             addr: String::new(),
+            goodbye: None,
         },
         manager: None,
     };

@@ -8,7 +8,6 @@ use crate::volume_store::{NewVolume, Volume};
 use wsw_api::NodeId;
 use wsw_api::passwords::{self, Of};
 use wsw_api::volume::StandbyProgress;
-use wsw_api::volume::lease::Phase;
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{
     Backups, ClaimState, Kinship, Move, MovePhase, MoveProgress, OwnCopy, Snapshot, StrayCopy,
@@ -16,6 +15,7 @@ use wsw_api::volume::{
 };
 use wsw_engine_types::volume as api;
 use wsw_planner::backups::Configured;
+use wsw_planner::plan::protection;
 use wsw_planner::standbys;
 use wsw_planner::volumes::{Use, node_name};
 use wsw_planner::{Store, strays};
@@ -145,9 +145,9 @@ pub fn write_standby(
         state: state.to_owned(),
         age,
         window: own.standby.as_ref().and_then(|standby| standby.window),
-        is_protected: own.protection.phase == Phase::Protected,
+        is_protected: protection::is_protected(store, claim),
         reason: behind
-            .or_else(|| standbys::unprotected(store, claim))
+            .or_else(|| protection::unprotected(store, claim))
             .unwrap_or_default(),
     })
 }

@@ -50,6 +50,7 @@ impl Fixture {
                 state: NodeState::Ready,
                 message: String::new(),
                 addr: "127.0.0.1".into(),
+                goodbye: None,
             },
             manager: Some(ManagerStatus {
                 raft_id: 1,

@@ -77,6 +77,18 @@ impl Port {
             .try_for_each(|datagram| self.send_once(addr, datagram, None))
     }
 
+    /// Answers a datagram from the address that it was sent to, unless the socket's buffer is full.
+    pub fn answer(&self, received: &RecvMeta, contents: &[u8]) {
+        let transmit = Transmit {
+            destination: self.reachable(received.addr),
+            ecn: None,
+            contents,
+            segment_size: None,
+            src_ip: received.dst_ip,
+        };
+        let _ = self.state.try_send((&self.socket).into(), &transmit);
+    }
+
     fn send_once(
         &self,
         addr: SocketAddr,

@@ -89,6 +89,10 @@ impl Receiving<'_> {
         let chains = buffer.chunks_exact_mut(BUFFER).zip(received).take(number);
         for (bytes, meta) in chains {
             let bytes = bytes.get_mut(..meta.len).unwrap_or_default();
+            if let Some(echo) = wsw_api::presence::echo(bytes) {
+                state.port.answer(&meta, &echo);
+                continue;
+            }
             let mut newest = None;
             for tunnel_packet in bytes.chunks_mut(meta.stride.max(1)) {
                 newest = self

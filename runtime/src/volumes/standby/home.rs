@@ -17,14 +17,18 @@ use wsw_shim_common::lease::{self, Terms};
 
 /// Pause before a home asks for protection again, after a fence has failed or commits have had to wait.
 const REARM_DELAY: Nanos = 30 * SECOND;
-/// Wait of a daemon that stops for the end of the protection.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Wait of a call for its commits. The shim repeats it.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl State {
     fn armed(&self, name: &str) -> Option<&Armed> {
         self.volumes.get(name)?.armed.as_deref()
+    }
+
+    /// Returns the standbys to which this node has made a promise.
+    pub(super) fn armed_standbys(&self) -> BTreeSet<JobId> {
+        let armed = self.volumes.values().filter_map(|it| it.armed.as_ref());
+        armed.map(|it| it.standby.id).collect()
     }
 
     /// Returns the standby of a volume whose home is this node. A promise outlasts the claim's.
@@ -71,8 +75,7 @@ impl State {
         let standby = armed
             .map(|it| &it.standby)
             .or(claim.replication.standby.as_ref());
-        let is_fit = !self.standbys.is_stopping
-            && self.unfenceable(name).is_none()
+        let is_fit = self.unfenceable(name).is_none()
             && (self.volumes.get(name)).is_some_and(|it| it.copy == Some(claim.copy));
         let health = |standby: &Standby| {
             Some(
@@ -95,8 +98,12 @@ impl State {
             return (phase != Phase::Unprotected).then_some(Terms::CLOSED);
         };
         let terms = |window| {
+            let own = self.standbys.shipping.get(&standby.id)?;
             Some(Terms {
-                until: self.standbys.shipping.get(&standby.id)?.lease.end(window)?,
+                until: own
+                    .lease
+                    .end(window)
+                    .filter(|_| own.farewell.sealed.is_none())?,
                 is_synchronous: window == 0,
             })
         };
@@ -262,6 +269,11 @@ impl Volumes {
                 is_ready = first.is_some_and(|first| done >= first);
             }
         }
+        let is_closed =
+            state.armed(name).is_none() || (terms == Terms::CLOSED && failure.is_none());
+        if let Some(id) = id.filter(|_| is_closed) {
+            state.send_last_changes(id);
+        }
         let round = (state.claims.get(name)).map(|claim| claim.replication.protection.round);
         let request = match (state.home_step(name, now), round) {
             (Step::Ask(request), Some(round)) if is_ready || request != Request::Protect => {
@@ -281,22 +293,9 @@ impl Volumes {
                 Err(_) => {}
             }
             // The next request is granted.
-            let lasting = answer.err().filter(|why| *why != Refusal::NoCopy);
-            own.refusal = lasting.map(|why| why.to_string());
+            own.refusal = answer.err().filter(|why| *why != Refusal::NoCopy);
         }
         self.signals.standbys.notify_one();
-    }
-
-    /// Gives up the protection of all volumes, so that their tasks are heard while the daemon is away.
-    pub async fn release_leases(&self) {
-        self.lock().standbys.is_stopping = true;
-        self.signals.standbys.notify_one();
-        let is_free = |state: &mut State| state.volumes.values().all(|it| it.armed.is_none());
-        if !self.await_standbys(RELEASE_TIMEOUT, is_free).await {
-            tracing::warn!(
-                "no leader has ended the protection of volumes; their tasks fall silent unless the daemon returns"
-            );
-        }
     }
 
     /// Waits until the standby has the commits of a task's databases, if it has to. False if that takes long.
@@ -320,7 +319,7 @@ impl Volumes {
         self.await_standbys(COMMIT_TIMEOUT, is_done).await
     }
 
-    async fn await_standbys(
+    pub(super) async fn await_standbys(
         &self,
         limit: Duration,
         mut is_done: impl FnMut(&mut State) -> bool,

@@ -11,6 +11,7 @@
 mod fences;
 mod home;
 mod kernel;
+mod parting;
 mod receive;
 mod replica;
 mod roles;
@@ -81,8 +82,6 @@ pub(super) struct Standbys {
     reported_at: Time,
     /// Number of the last request for a snapshot or for commits.
     tickets: u64,
-    /// The daemon is about to stop.
-    is_stopping: bool,
 }
 
 impl Standbys {

@@ -3,6 +3,7 @@
 //! ```text
 //! .standby-<id>/record.json          its snapshot, and the passes that are not applied yet
 //!               barred.json          rounds in which it has stopped to grant leases
+//!               parting.json         a planned absence of the home or of this node
 //!               <serial>/<volume>/   the copies, in the form of volumes
 //!               <serial>/<number>    the journal: passes of the last snapshot
 //! ```
@@ -22,6 +23,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use wsw_api::id::JobId;
+use wsw_api::volume::lease::Parting;
 use wsw_api::{NodeId, Time};
 use wsw_archive::files;
 use wsw_archive::mirror::Receiver;
@@ -29,7 +31,8 @@ use wsw_shim_common::lease;
 
 const RECORD: &str = "record.json";
 const BARRED: &str = "barred.json";
-/// Size of both files, which name the volumes of one task.
+const PARTING: &str = "parting.json";
+/// Size of these files, which name the volumes of one task.
 const MAX_FILE: u64 = 1 << 20;
 
 /// Reason why a standby grants no lease.
@@ -46,6 +49,8 @@ pub enum Refusal {
     /// Found by the home.
     #[error("the standby does not answer: {0}")]
     Silent(String),
+    #[error("the standby lacks {0}, which a task needs")]
+    NoPath(String),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +82,9 @@ pub(super) struct Status {
     pub granted: Time,
     /// Why it could not start the tasks at once.
     pub image: Option<Refusal>,
+    pub parting: Option<Parting>,
+    /// This node is about to go, so the home will have changes that it lacks.
+    is_signing_off: bool,
 }
 
 /// See the module's documentation.
@@ -108,7 +116,13 @@ impl Replica {
             read => read.ok(),
         };
         let record: Option<Record> = read(&path.join(RECORD)).ok().filter(|_| barred.is_some());
+        let parting = match read(&path.join(PARTING)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            read => read.unwrap_or(Some(Parting::Announced)),
+        };
         let status = Status {
+            parting,
+            is_signing_off: false,
             home: record.as_ref().map(|it| it.home),
             volumes: Vec::new(),
             has_heard_home: false,
@@ -129,17 +143,50 @@ impl Replica {
         self.status.lock().home
     }
 
-    pub(super) fn grant(&self, to: NodeId) -> Result<(), Refusal> {
+    /// Answers a request for a lease. `parting` is what the home has said with it.
+    pub(super) fn grant(
+        &self,
+        to: NodeId,
+        parting: Option<Parting>,
+    ) -> io::Result<Result<(), Refusal>> {
         let mut status = self.status.lock();
-        match &status.image {
-            _ if status.home != Some(to) || status.taken.is_none() => Err(Refusal::NoCopy),
+        if status.home != Some(to) || status.taken.is_none() {
+            return Ok(Err(Refusal::NoCopy));
+        }
+        let answer = match &status.image {
             _ if !status.barred.is_empty() => Err(Refusal::Barred),
             Some(why) => Err(why.clone()),
-            None => {
-                status.granted = lease::now();
-                Ok(())
-            }
+            None => Ok(()),
+        };
+        // A home that is sending its last changes is waited for, also without a lease.
+        if answer.is_ok() || parting.is_some() {
+            let own = status.is_signing_off.then_some(Parting::Announced);
+            self.note(&mut status, parting.or(own))?;
+            status.granted = lease::now();
         }
+        Ok(answer)
+    }
+
+    /// Notes that this node goes on purpose.
+    pub(super) fn sign_off(&self) -> io::Result<()> {
+        let mut status = self.status.lock();
+        status.is_signing_off = true;
+        match status.taken.is_some() && status.parting.is_none() {
+            true => self.note(&mut status, Some(Parting::Announced)),
+            false => Ok(()),
+        }
+    }
+
+    fn note(&self, status: &mut Status, parting: Option<Parting>) -> io::Result<()> {
+        if status.parting != parting {
+            files::write_synced(
+                &self.path.join(PARTING),
+                &serde_json::to_vec(&parting)?,
+                0o600,
+            )?;
+            status.parting = parting;
+        }
+        Ok(())
     }
 
     /// Stops the leases in this round of a volume, or lets them go on.

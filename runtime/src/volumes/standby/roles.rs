@@ -10,7 +10,6 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use wsw_api::NodeId;
 use wsw_api::id::JobId;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::time::Nanos;
@@ -162,12 +161,6 @@ impl Volumes {
         self.signals.standbys.notify_one();
     }
 
-    /// Answers a node's request for a lease.
-    pub fn grant_lease(&self, id: JobId, to: NodeId) -> Result<(), Refusal> {
-        let replica = self.lock().standbys.replicas.get(&id).cloned();
-        replica.ok_or(Refusal::NoCopy)?.grant(to)
-    }
-
     /// Returns the age of each copy that this node keeps as a standby.
     pub fn standby_ages(&self) -> Vec<(JobId, Nanos)> {
         let (state, now) = (self.lock(), crate::clock::now());
@@ -187,7 +180,7 @@ impl Volumes {
             .collect()
     }
 
-    /// Records whether the standby has these images. Without them it grants no lease.
+    /// Records whether the standby has these images and their paths. Without them it grants no lease.
     pub fn set_image_state(&self, id: JobId, lack: Option<Refusal>) {
         if let Some(replica) = self.lock().standbys.replicas.get(&id) {
             replica.status.lock().image = lack;
@@ -197,18 +190,23 @@ impl Volumes {
 
 /// Takes the step that a claim asks of its standby, and returns the request to the leader.
 fn step(replica: &Replica, claim: &VolumeClaim) -> Option<Request> {
-    let protection = claim.replication.protection;
+    let (own, protection) = (&claim.replication, claim.replication.protection);
+    // A person who promotes an unprotected standby has accepted the loss.
+    let heeds_parting =
+        own.was_protected && own.standby.as_ref().is_some_and(|it| it.knows_partings);
     let (step, is_whole) = {
         let own = replica.status.lock();
         let (barred, quiet) = (own.barred.get(&claim.name), lease::now().since(own.granted));
+        let step = protection.at_standby(barred.copied(), quiet, own.taken);
+        let parting = own.parting.filter(|_| heeds_parting);
         (
-            protection.at_standby(barred.copied(), quiet, own.taken),
+            parting.map_or(step, |it| it.amend(step, quiet)),
             own.is_whole,
         )
     };
     let round = match step {
         Step::Wait => return None,
-        Step::Ask(Request::Expire(_)) if !is_whole => return None,
+        Step::Ask(Request::Expire(_) | Request::Inherit(_)) if !is_whole => return None,
         Step::Ask(request) => return Some(request),
         Step::Promise => Some(protection.round),
         Step::Forget => None,

@@ -1,5 +1,7 @@
 //! What a home knows about one standby, and the progress that it reports for it.
 
+use super::Refusal;
+use super::parting::Farewell;
 use parking_lot::Condvar;
 use std::sync::Arc;
 use wsw_api::Time;
@@ -18,7 +20,8 @@ pub(super) struct Shipping {
     pub standby: Standby,
     pub lease: Lease,
     /// Reason why the last request for a lease was not granted.
-    pub refusal: Option<String>,
+    pub refusal: Option<Refusal>,
+    pub farewell: Farewell,
     /// A fence has failed or commits have stalled, at this time.
     pub setback: Option<(Time, String)>,
     /// The standby is being promoted, and is to get what tasks wrote until their fences closed.
@@ -59,6 +62,7 @@ impl Shipping {
             standby,
             lease: Lease::default(),
             refusal: None,
+            farewell: Farewell::default(),
             setback: None,
             is_revoked: false,
             session: 0,
@@ -83,7 +87,7 @@ impl Shipping {
 
     pub(super) fn health(&self, window: Nanos, now: Time) -> Health {
         match self.lease.health(window, now) {
-            _ if self.setback.is_some() => Health::Ending,
+            _ if self.setback.is_some() || self.farewell.is_releasing => Health::Ending,
             health if self.error.is_some() => health.min(Health::Sound),
             health => health,
         }
@@ -120,8 +124,8 @@ impl Shipping {
             let setback = self.setback.as_ref().map(|(_, why)| why.as_str());
             let is_late =
                 self.lease.requested.is_some() && self.lease.health(window, now) != Health::Steady;
-            let why = unfenceable.or(setback).or(self.refusal.as_deref());
-            why.map(str::to_owned)
+            let why = unfenceable.or(setback).map(str::to_owned);
+            why.or_else(|| self.refusal.as_ref().map(Refusal::to_string))
                 .or_else(|| is_late.then(|| self.delay(now)))
         };
         Some(match (behind, self.standby.window.and_then(unfenced)) {
@@ -163,6 +167,7 @@ mod tests {
             pause: SECOND,
             window: None,
             templates: 0,
+            knows_partings: true,
         };
         let at = |seconds| Time::default().after(seconds * SECOND);
         let mut own = Shipping::new(standby, at(0));

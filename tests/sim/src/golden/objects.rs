@@ -336,6 +336,7 @@ pub fn node_status() -> NodeStatus {
         state: NodeState::Disconnected,
         message: "heartbeat failure".into(),
         addr: "10.0.0.3".into(),
+        goodbye: None,
     }
 }
 

@@ -137,6 +137,7 @@ fn strays() -> Vec<Form> {
         name: "db:1".into(),
         auth: None,
         from_home: None,
+        paths: Vec::new(),
     };
     let assignments = Assignments {
         volume_images: vec![("data".into(), vec![image])],
@@ -182,6 +183,7 @@ fn standbys() -> Vec<Form> {
             standby: Some(id),
         }),
         replication: Box::new(Replication {
+            has_last_changes: false,
             standby: Some(Standby {
                 id,
                 node,
@@ -190,6 +192,7 @@ fn standbys() -> Vec<Form> {
                 pause: 2,
                 window: Some(60),
                 templates: 4,
+                knows_partings: false,
             }),
             progress,
             obstacle: Some("no quorum".into()),

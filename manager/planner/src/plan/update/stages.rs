@@ -18,6 +18,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::labels::UPDATE_HOLD;
 use wsw_api::object::{Service, Stage};
+use wsw_api::presence::Presence;
 use wsw_api::spec::ServiceSpec;
 use wsw_api::stages::{Extent, Stages};
 use wsw_api::task::{DesiredState, Task, TaskState};
@@ -267,7 +268,9 @@ impl Staging {
 /// went down without a goodbye. Other replicated tasks just move to another node.
 fn silent(work: &Work<'_>, slot: &SlotTasks<'_, '_>, stage: Stage) -> Option<NodeId> {
     let (view, task) = (work.view, newest(slot.tasks)?);
-    let node = task.node.filter(|node| view.has_gone_silent(node))?;
+    let node = task
+        .node
+        .filter(|node| view.presence(node) == Some(Presence::Failed))?;
     let is_updated = task.template == work.service.template
         && task.meta.created_at >= stage.since
         && task.status.state > TaskState::Assigned;
