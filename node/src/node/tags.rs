@@ -74,7 +74,7 @@ impl Node {
             Ok(_) => match images.named(tag) {
                 Some((digest, named_at)) => self.may_be_outdated(tag, &digest, named_at),
                 None => (images.named_by_peers(tag).await)
-                    .is_some_and(|it| self.may_be_outdated(tag, &it.digest, it.named_at)),
+                    .is_none_or(|it| self.may_be_outdated(tag, &it.digest, it.named_at)),
             },
         };
         let cause = match lookup {
@@ -149,13 +149,10 @@ impl Node {
 
     /// True if a service may have got a later image for a tag than this one, which has the tag since `named_at`.
     fn may_be_outdated(&self, tag: &str, digest: &str, named_at: Time) -> bool {
-        // An image that was built or loaded here has lost the tag since.
-        let is_same_or_earlier = |image: &str| {
-            let here = self.runtime.images().of_task(image);
-            here.is_ok_and(|it| it.digest == digest || it.is_own())
-        };
+        let images = self.runtime.images();
+        let is_same = |image: &str| images.of_task(image).is_ok_and(|it| it.digest == digest);
         let mut others = self.other_running_images(tag, digest).into_iter();
-        others.any(|(image, changed_at)| changed_at >= named_at && !is_same_or_earlier(&image))
+        others.any(|(image, changed_at)| changed_at >= named_at && !is_same(&image))
     }
 
     /// True if this node has an image under a tag that can stand in for the registry's.
@@ -194,7 +191,7 @@ impl Node {
         false
     }
 
-    /// Returns each `TAG@DIGEST` of services that has this tag and another digest, with the last change of such a service.
+    /// Returns each `TAG@DIGEST` of services that has this tag and another digest, with the last time that one may have got it.
     fn other_running_images(&self, tag: &str, digest: &str) -> BTreeMap<String, Time> {
         let view = self.manager().map(|it| it.store()).unwrap_or_default();
         let tag = Reference::parse(tag).ok().map(|it| it.tagged());
@@ -205,8 +202,15 @@ impl Node {
         for service in view.services() {
             let images = host_labels::images(&service.spec.task.container).into_iter();
             for image in images.filter(|it| Reference::parse(it).is_ok_and(|it| is_other(&it))) {
+                // Scaling changes a service, too.
+                let tasks = view
+                    .tasks_of_service(&service.id)
+                    .filter(|it| it.template == service.template);
+                let since = tasks
+                    .map(|it| it.meta.created_at)
+                    .fold(service.meta.updated_at, Time::min);
                 let changed_at = others.entry(image).or_default();
-                *changed_at = service.meta.updated_at.max(*changed_at);
+                *changed_at = since.max(*changed_at);
             }
         }
         others

@@ -131,6 +131,30 @@ fn a_later_push_replaces_an_image_that_was_pushed() {
 }
 
 #[test]
+fn a_failing_registry_takes_no_digest_away() {
+    require!(Registry::PROGRAM);
+    let (managers, registry) = (Managers::of(2), Registry::start());
+    let [pushed, elsewhere] = ["app", "other"].map(|it| format!("{}/{it}:1", registry.host()));
+    registry.artifact("other", "1", &guest("tick"));
+    for (manager, name) in managers.nodes.iter().zip(["tick", "sum"]) {
+        load(manager, &pushed, name);
+        manager.line(&format!("push {pushed}")).ok();
+    }
+    let services = [("app", &pushed), ("other", &elsewhere)];
+    for (name, tag) in services {
+        let create = format!("service create -d --name {name} --replicas 0 {tag}");
+        managers.nodes[1].line(&create).ok();
+    }
+
+    drop(registry);
+    for (name, tag) in services {
+        let update = format!("service update -d --image {tag} {name}");
+        let refusal = managers.nodes[0].line(&update).failed();
+        assert!(refusal.contains("add the digest"), "{refusal}");
+    }
+}
+
+#[test]
 fn an_image_that_is_never_pulled_stays() {
     require!(Registry::PROGRAM);
     let (node, registry) = (Node::swarm(), Registry::start());
