@@ -169,7 +169,7 @@ async fn serve(paths: Paths, sockets: Sockets, flags: Flags) -> Result<()> {
     let node = Node::start(paths.clone(), flags).await?;
     let backend = Arc::new(DaemonBackend::new(node.clone()));
     backend.serve_peers();
-    backend.start_sweeping();
+    backend.keep_disk();
     let backend: Arc<dyn wsw_dockerapi::backend::Backend> = backend;
     systemd::notify("READY=1");
     tokio::spawn(unmap_unused_code());

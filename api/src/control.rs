@@ -301,6 +301,23 @@ pub enum Write {
     },
 }
 
+impl Write {
+    /// True for a write after which files can be deleted. A manager takes it even on a full disk.
+    pub fn frees_space(&self) -> bool {
+        match self {
+            Self::AsUser { write, .. } => write.frees_space(),
+            _ => matches!(
+                self,
+                Self::RemoveService { .. }
+                    | Self::ReleaseVolume { .. }
+                    | Self::CancelRelease { .. }
+                    | Self::PruneReleases { .. }
+                    | Self::RemoveKeyValueStore { .. }
+            ),
+        }
+    }
+}
+
 /// Direction of an update.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rollback {

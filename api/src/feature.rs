@@ -129,6 +129,8 @@ pub enum Feature {
     RepositoryKeys,
     /// Goodbyes in the statuses of nodes, and between a home and its standby.
     Goodbyes,
+    /// Pauses that grow, backups of the state after a change of claims, and old copies that a restore keeps.
+    SafeBackups,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -165,6 +167,7 @@ impl Feature {
             | Self::Standbys => 12,
             Self::Owners
             | Self::Goodbyes
+            | Self::SafeBackups
             | Self::BoundCredentials
             | Self::RepositoryKeys
             | Self::Suspensions => 13,

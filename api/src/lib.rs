@@ -51,6 +51,7 @@ pub mod network_options;
 pub mod object;
 pub mod offline;
 pub mod outbound;
+pub mod outside;
 pub mod overlay;
 mod owner;
 pub mod passwords;

@@ -19,7 +19,7 @@ pub use backup::{
     Snapshot, SwarmBackups, credentials, has_s3_keys, is_credential,
 };
 pub use claim::{
-    ClaimState, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
+    ClaimState, ClaimedPath, CopyId, CopyState, MAX_CLAIMS, MAX_REPORTS, VolumeClaim, VolumeReport,
 };
 pub use copies::{AtHome, Kinship, MAX_STRAYS, OnDisk, StrayCopy, Survey, is_stray};
 pub use moving::{Failure, MAX_MOVES, MAX_REASON, Move, MovePhase, MoveProgress, cut};

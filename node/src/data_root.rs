@@ -100,7 +100,8 @@ fn lock(root: &Path) -> Result<Lock> {
         );
     }
     file.set_len(0)?;
-    file.write_all(std::process::id().to_string().as_bytes())?;
+    // It is only for the message above, and the disk may be full.
+    let _ = file.write_all(std::process::id().to_string().as_bytes());
     Ok(Lock(file))
 }
 

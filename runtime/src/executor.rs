@@ -146,6 +146,8 @@ pub trait Executor: Send + Sync + 'static {
     /// before any `controller`. The files of the tasks in `exited` are kept; all standalone
     /// containers belong there.
     async fn adopt(&self, exited: &BTreeSet<TaskId>) -> Vec<AdoptedTask>;
+    /// Notes what an adopted task with bind mounts stands for, which its records do not say.
+    fn note_adopted(&self, _task: TaskRequest) {}
     /// Makes the volumes and the writable layer of a new standalone container, so that files can be
     /// copied into it ([`Self::ended_files`]) before its first start. Its image has to be on the node.
     /// After an error nothing is left. [`Self::discard`] and [`Self::forget`] remove them.
@@ -312,8 +314,10 @@ pub trait Exec: Send + Sync + 'static {
     async fn close_stdin(&self);
     /// Waits for the exit code. Output may still follow.
     async fn wait(&self) -> u32;
-    /// Cleans up after the exit: reads the output to its end and removes the command's files.
+    /// Reads the output to its end, after the exit.
     async fn finish(&self);
+    /// Removes the command and its files. Until then a later daemon process finds it, with its exit code.
+    async fn remove(&self);
     /// Sets the size of the command's terminal.
     async fn resize(&self, size: Size) -> Result<()>;
     /// Sends SIGKILL.

@@ -81,6 +81,12 @@ impl Runtime {
         let wasm = Wasm::open(&config, &stores).await?;
         let containers = Containers::open(&config, &stores, wasm.cgroup_directories()).await;
         if let Err(why) = &containers {
+            if Containers::have_run(&config) {
+                // They would count as exited, and their volumes as unused.
+                return Err(wsw_api::Error::unavailable(format!(
+                    "cannot take over the containers of this node, which keep running: {why}"
+                )));
+            }
             tracing::info!(why, "no containers on this node");
         }
         let Stores {
@@ -182,6 +188,20 @@ impl Runtime {
             }
         }
         Ok(())
+    }
+
+    /// Notes that the services of a restored swarm have had data in their paths, so that none starts on a new one.
+    pub async fn expect_paths(
+        &self,
+        services: Vec<(ServiceId, Arc<wsw_api::spec::ServiceSpec>)>,
+    ) -> Result<()> {
+        let paths = self.paths.clone();
+        let expect = move || {
+            let all = services.iter();
+            let all = all.map(|(id, it)| (*id, &it.task.container, &it.annotations.labels));
+            paths.kept().expect(all)
+        };
+        wsw_archive::files::blocking(expect).await?
     }
 
     /// Removes the overlay networks and claims of the swarm that this node has left. Its tasks have
@@ -546,6 +566,16 @@ impl Executor for Runtime {
         let known = all.iter().map(|adopted| adopted.task).collect();
         self.payloads.sweep(known).await;
         all
+    }
+
+    fn note_adopted(&self, task: TaskRequest) {
+        let paths = self.paths.clone();
+        tokio::task::spawn_blocking(move || {
+            let own = (task.service, &task.spec.container, &task.service_labels);
+            if let Err(error) = paths.kept().expect([own].into_iter()) {
+                tracing::warn!(%error, "cannot record the paths of a task");
+            }
+        });
     }
 
     async fn create_files(&self, container: TaskRequest) -> Result<()> {

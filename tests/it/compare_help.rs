@@ -187,6 +187,7 @@ const ADDITIONS: &[(&str, &str)] = &[
     ("swarm update", "--backup-secret"),
     ("swarm update", "--backup-to"),
     ("swarm update", "--backup-zone"),
+    ("swarm update", "--copy-allow"),
 ];
 
 fn both_renamed(text: &str) -> String {

@@ -4,7 +4,7 @@
 use crate::harness::gateway::Kind;
 use crate::harness::overlay::tun;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Net, Node, Root, kill, require, until};
+use crate::harness::{Cluster, Follow, Net, Node, Root, kill, require, until};
 
 const BOX: &str = "image: eon01/infinite, stop_signal: SIGKILL, restart: always, deploy: *fast";
 
@@ -73,6 +73,44 @@ fn followers_stay_with_a_task_that_crashes_and_moves() {
         cluster.wait_placed(service, &[(&node.id(), 2)]);
     }
     wait_joined(node, 2, "the tasks after a drain");
+}
+
+#[test]
+fn hooks_run_once_although_the_daemon_restarts() {
+    require!(Root);
+    let mut cluster = Cluster::of(0);
+    cluster.load_infinite();
+    let hook = |script: &str| format!("{{command: [busybox, sh, -c, '{script}']}}");
+    let hooks = [
+        hook("echo first >> /runs"),
+        hook("echo second >> /runs; until [ -e /go ]; do busybox sleep 0.1; done"),
+        hook("echo third >> /runs"),
+    ];
+    let project = Project::new(&format!(
+        "services: {{a: {{{BOX}, post_start: [{}]}}}}",
+        hooks.join(", ")
+    ));
+    let node = &mut cluster.manager;
+    let _deployment = Follow::start(&mut project.command(node, "--yes"));
+    let inside = |node: &Node, command: &str| {
+        let container = node.line("ps -q").ok();
+        node.line(&format!("exec {} busybox {command}", container.trim()))
+    };
+    until("the second hook", || {
+        let runs = inside(node, "cat /runs");
+        runs.out.contains("second").then_some(()).ok_or(runs.err)
+    });
+
+    node.kill();
+    node.restart();
+    until("the adopted container", || {
+        match inside(node, "touch /go") {
+            run if run.code == 0 => Ok(()),
+            run => Err(run.err),
+        }
+    });
+    node.wait_running("app_a", 1);
+    assert_eq!(inside(node, "cat /runs").ok(), "first\nsecond\nthird\n");
 }
 
 mod long {

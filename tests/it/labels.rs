@@ -118,11 +118,7 @@ fn mistakes_on_other_objects_give_warnings() {
         "network create n -d overlay --label",
     );
     for (command, label, warning) in [
-        (
-            volume,
-            "wsw.volume.backup=@daily",
-            "has no effect on a volume",
-        ),
+        (volume, "wsw.stopped=true", "has no effect on a volume"),
         (volume, "wsw.volume.scope=nod", "use cluster or node"),
         (volume, "wsw.volume.scope=node", ""),
         (network, "wsw.network.prefix-length=/22", "use a number"),

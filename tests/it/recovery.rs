@@ -5,7 +5,7 @@ use crate::harness::gateway::{Kind, Visitor, create, store};
 use crate::harness::inbox::{Inbox, hurried};
 use crate::harness::{
     Cluster, Follow, Net, Node, Prerequisite::Program, Root, Run, Setup, SmallDisk, WSW, Workload,
-    for_each_kind, require, run, until_value,
+    for_each_kind, require, run, until, until_value,
 };
 use std::fs;
 use std::path::Path;
@@ -143,6 +143,65 @@ fn all_machines_are_lost(kind: Kind) {
     new.line("swarm backup").ok();
 }
 
+fn path_of_a_project_is_saved_and_restored(kind: Kind) {
+    require!(Program("restic"));
+    let (node, place) = (Node::swarm(), tempfile::tempdir().unwrap());
+    Workload::from(kind).load([&node]);
+    set_repository(&node, place.path());
+    let program = match kind {
+        Kind::Wasm => "image: files, command: ['append:/data/starts:x', wait]",
+        Kind::Container => {
+            "image: eon01/infinite, command: [sh, -c, 'printf x >>/data/starts; exec tail -f /dev/null']"
+        }
+    };
+    let project = crate::harness::project::Project::new(&format!(
+        "services: {{db: {{{program}, stop_grace_period: 1s, volumes: ['./rows:/data'], deploy: *fast}}}}"
+    ));
+    project.deploy(&node).ok();
+    let rows = project.path().join("rows");
+    let starts = || std::fs::read_to_string(rows.join("starts")).unwrap_or_default();
+    until_value("the start", starts, |it| it == "x");
+    let twin = run(&mut project.command(&node, "--yes -p other")).failed();
+    assert!(twin.contains("another stack writes to"), "{twin}");
+    node.wait_claims("{{.Status}}", "ready");
+    let saved = node.line("swarm backup");
+    assert!(
+        saved.code == 0 && !saved.err.contains("not in the backup"),
+        "{saved}"
+    );
+
+    let copy = Cluster::apart();
+    let mut practice = restore(&copy, place.path(), PASSWORD, &["--copy"]);
+    let practice = Follow::start(&mut practice);
+    until("the copy", || match copy.line("service ps app_db") {
+        run if run.code == 0 => Ok(()),
+        run => Err(run.err),
+    });
+    copy.wait_reason("app_db", "--copy-allow storage");
+    drop((practice, copy));
+
+    node.line("swarm leave --force").ok();
+    std::fs::remove_dir_all(&rows).unwrap();
+    if kind == Kind::Container {
+        // As after a new clone of the project.
+        project.write("rows/.gitkeep", "");
+    }
+    let new = Cluster::apart();
+    run(&mut restore(&new, place.path(), PASSWORD, &[])).ok();
+    until_value("the start on its files", starts, |it| it == "xx");
+    let name = new.line("volume ls --cluster -q").ok();
+    let refusal = new
+        .line_with("volume restore --force", &[&[name.trim()]])
+        .failed();
+    assert!(refusal.contains("move that directory away"), "{refusal}");
+}
+
+mod paths {
+    use super::*;
+
+    for_each_kind!(path_of_a_project_is_saved_and_restored);
+}
+
 #[test]
 fn what_a_backup_lacks_is_named_or_comes_from_an_earlier_one() {
     require!(Program("restic"));
@@ -186,6 +245,18 @@ fn what_a_backup_lacks_is_named_or_comes_from_an_earlier_one() {
     copy.line(&format!("image inspect {}", digest.trim())).ok();
 }
 
+/// A task of a copy does not write to shared storage until a person allows it.
+fn copy_waits_for_permission(copy: &Node) {
+    let storage =
+        "source=nas,volume-opt=type=nfs,volume-opt=device=:/none,volume-opt=o=addr=127.0.0.1";
+    Workload::Wasm.create(copy, "shared", storage, &[]);
+    copy.wait_reason("shared", "--copy-allow storage");
+    copy.line("service rm shared").ok();
+    let refusal = copy.line("swarm update --copy-allow cron").failed();
+    assert!(refusal.contains("schedules"), "{refusal}");
+    copy.line("swarm update --copy-allow schedules").ok();
+}
+
 #[test]
 fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
     require!(Program("restic"));
@@ -226,7 +297,7 @@ fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
     run(&mut restore(&copy, place.path(), PASSWORD, &["--copy"])).ok();
     copy.wait_starts("data", 2);
     assert_eq!(copy.claim("data")["Backup"]["Plan"], "manual");
-    assert_eq!(copy.line("config ls -q").ok(), "");
+    copy_waits_for_permission(&copy);
     assert!(real.problems().is_empty());
     let snapshots = || real.line("volume snapshots -q data").ok();
     let before = snapshots();

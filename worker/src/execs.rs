@@ -45,13 +45,29 @@ fn refused(failure: Failure) -> Error {
     }
 }
 
+/// Returns the id of a command that runs once in a task's life. It stays in the container after its exit, so
+/// that a later daemon process knows its result.
+pub fn once(task: TaskId, number: u32) -> String {
+    wsw_api::exec::id(number.into(), task)
+}
+
+/// A random id does not begin with this many zeros.
+fn is_once(id: &str) -> bool {
+    id.bytes().take(24).all(|digit| digit == b'0')
+}
+
 /// Creates a command; [`start`] runs it.
 pub fn create(board: &Board, task: TaskId, command: Command) -> Result<String> {
+    let id = wsw_api::exec::id(rand::random(), task);
+    create_as(board, id, task, command)
+}
+
+/// Creates a command with this id.
+pub fn create_as(board: &Board, id: String, task: TaskId, command: Command) -> Result<String> {
     let controller = board.controllers.of(task)?;
     container(&*controller, NO_SHELL)
         .and_then(Interactive::check_running)
         .map_err(refused)?;
-    let id = wsw_api::exec::id(rand::random(), task);
     emit(board, &id, task, &command, ExecStep::Created);
     board.execs.add(id.clone(), task, command)?;
     Ok(id)
@@ -127,6 +143,9 @@ fn watch(board: &Arc<Board>, id: &str, task: TaskId, exec: Arc<dyn Exec>) {
         );
         emit(&board, &id, task, exec.command(), ExecStep::Exited { code });
         exec.finish().await;
+        if !is_once(&id) {
+            exec.remove().await;
+        }
     });
 }
 

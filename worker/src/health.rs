@@ -136,7 +136,8 @@ async fn probe(board: &Arc<Board>, task: TaskId, check: &Check) -> Result<(i32, 
         stderr: true,
         ..Command::default()
     };
-    run(board, task, command, Duration::from_nanos(check.timeout)).await
+    let id = execs::create(board, task, command)?;
+    run(board, &id, Duration::from_nanos(check.timeout)).await
 }
 
 /// Exit code and output that stand for a command that could not be started.
@@ -144,16 +145,10 @@ pub fn not_started(error: Error) -> (i32, String) {
     (NO_CODE, error.message)
 }
 
-/// Runs a command in a container, and returns its exit code and output.
-pub async fn run(
-    board: &Arc<Board>,
-    task: TaskId,
-    command: Command,
-    timeout: Duration,
-) -> Result<(i32, String), Error> {
-    let id = execs::create(board, task, command)?;
+/// Runs a command that has been created, and returns its exit code and output.
+pub async fn run(board: &Arc<Board>, id: &str, timeout: Duration) -> Result<(i32, String), Error> {
     // The timeout begins after the start, which depends on the node and not on the task.
-    let mut streams = execs::start(board, &id, None).await?;
+    let mut streams = execs::start(board, id, None).await?;
     let (mut output, mut cut) = (Vec::new(), false);
     let mut deadline = std::pin::pin!(tokio::time::sleep(timeout));
     let mut late = false;
@@ -167,7 +162,7 @@ pub async fn run(
             }
             () = &mut deadline, if !late => {
                 late = true;
-                execs::kill(board, &id).await;
+                execs::kill(board, id).await;
             }
         }
     }
@@ -175,7 +170,7 @@ pub async fn run(
     if cut {
         text.push_str("...");
     }
-    let code = board.execs.status(&id).ok().and_then(|status| status.code);
+    let code = board.execs.status(id).ok().and_then(|status| status.code);
     // A slow shim may report a success only after the timeout.
     if late && code != Some(0) {
         let words = format!("Health check exceeded timeout ({timeout:?})");

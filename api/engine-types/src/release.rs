@@ -64,6 +64,7 @@ whole! {
         token: String = "Token",
         changes: Vec<PlannedChange> = "Changes",
         data: Vec<PlannedData> = "Data",
+        doubts: Vec<String> = "Doubts",
         warnings: Vec<String> = "Warnings",
     }
     /// `Kind` is `volume` or `path`. `Node` is empty while none is chosen.

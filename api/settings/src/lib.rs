@@ -19,3 +19,11 @@ pub use saved_addresses::kept_addresses;
 
 /// Port of all node-to-node traffic (Docker's own).
 pub const DEFAULT_PORT: u16 = 2377;
+
+/// Directory in the data root with a manager's copies of the swarm's state.
+pub const STATE_COPIES: &str = "states";
+
+/// Returns the file with the state of a swarm whose last manager has left it.
+pub fn left_swarm(data_root: &std::path::Path, swarm: &str) -> std::path::PathBuf {
+    data_root.join(STATE_COPIES).join(format!("{swarm}.backup"))
+}

@@ -148,8 +148,13 @@ labels! {
         SCOPE = "wsw.volume.scope": Choice(&["cluster", "node"]);
         /// With `drain`, the volume moves when its home is drained.
         MOVE = "wsw.volume.move": Choice(&["manual", "drain"]), default: "manual";
+        /// With `many`, the old and the new task of a `start-first` update may write to the volume at the same time.
+        WRITERS = "wsw.volume.writers": Choice(&["one", "many"]), default: "one";
         /// Schedule of backups. With `off`, the volume does not follow the swarm's schedule.
         BACKUP = "wsw.volume.backup": Text("a schedule such as @daily, or off");
+        /// Label of a service: the targets of bind mounts that the swarm's backup saves. The service needs a
+        /// constraint `node.id==ID`. `wsw deploy` sets both for the paths of a project.
+        BACKUP_PATHS = "wsw.volume.paths": Text("a list such as /data,/config");
         /// Time zone of the schedule.
         BACKUP_ZONE = "wsw.volume.backup.zone": Text("a zone such as Europe/Berlin"), default: "UTC";
         /// Place below which each volume has a repository. A directory stays behind when the volume moves.
@@ -161,8 +166,8 @@ labels! {
             default: "all";
         /// Runs in a container of the service before each backup. The backup fails if the command does, or any part of a pipeline.
         BACKUP_BEFORE = "wsw.volume.backup.before": Text("a command for /bin/sh");
-        /// Longest pause of the tasks during a backup.
-        BACKUP_PAUSE = "wsw.volume.backup.pause": Text("a duration such as 500ms, or 0 for none"), default: "2s";
+        /// Longest pause of the tasks during a backup. Without the label, it grows from 2 seconds to 128 as needed.
+        BACKUP_PAUSE = "wsw.volume.backup.pause": Text("a duration such as 500ms, or 0 for none");
         /// Interval of the snapshots that another node gets. All volumes of a task are in them.
         STANDBY = "wsw.volume.standby": Text("a duration of at least 1s, or off"), default: "off";
         /// Label of nodes in which the standby differs from the home.
@@ -265,6 +270,8 @@ labels! {
         GATEWAY = "wsw.gateway": Text("true or false"), default: "true";
         /// Label of the swarm: the schedule by which its backup is read back.
         BACKUP_CHECK = "wsw.backup.check": Text("a schedule such as @weekly, or off");
+        /// Label of a swarm that was restored with `--copy`: what it may do to the outside.
+        COPY_ALLOW = "wsw.copy.allow": Text("none, all, or a list such as schedules,alerts");
         /// Label of a new network: the prefix length of a subnet that is larger than the pool's default.
         NETWORK_PREFIX = "wsw.network.prefix-length": Text("a number such as 22");
     }

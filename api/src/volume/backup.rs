@@ -66,6 +66,9 @@ pub struct SwarmBackups {
     pub checks: Backups,
     /// A user has asked for the backup in progress.
     pub is_requested: bool,
+    /// Digest of the volumes' homes when the last backup began.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub homes: u64,
 }
 
 /// Backup in progress.
@@ -89,6 +92,14 @@ pub struct Backup {
     /// The commands of all services. Without them, any task that has the volume may run `before`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hooks: Vec<Hook>,
+    /// Limit up to which a pause that was too short is tried again; 0 if a label has set `pause`.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub longest_pause: Nanos,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref)] // Required by serde.
+pub(super) const fn is_zero(number: &u64) -> bool {
+    *number == 0
 }
 
 /// A shell command that runs once before a backup, in one of these tasks.

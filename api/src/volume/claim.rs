@@ -88,6 +88,20 @@ pub struct VolumeClaim {
     /// received copy if it left the swarm or the swarm were restored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_arriving: bool,
+    /// Epoch of the copy that its last restore has replaced; 0 without one.
+    #[serde(default, skip_serializing_if = "super::backup::is_zero")]
+    pub restored_over: u64,
+    /// Set if its files are in a directory of the node instead of a volume. Only backups concern such a claim.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<Box<ClaimedPath>>,
+}
+
+/// Source of a bind mount that is backed up.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClaimedPath {
+    /// The node that the constraint of its services names. After a restore the claim may have another home.
+    pub pinned: NodeId,
+    pub source: String,
 }
 
 impl VolumeClaim {
@@ -105,6 +119,8 @@ impl VolumeClaim {
             backups: Box::default(),
             replication: Box::default(),
             is_arriving: false,
+            restored_over: 0,
+            path: None,
         }
     }
 

@@ -116,12 +116,15 @@ impl StrayCopy {
     }
 
     /// True if it is set aside, and a home has reported a later copy. While that node is up, this one
-    /// is deleted after a day, or when its space is needed. One from before a promotion never is: it may
-    /// have the lost writes.
+    /// is deleted after a day, or when its space is needed. One from before a promotion or a restore never is:
+    /// it may have writes that the current copy lacks.
     pub fn is_superseded_by(&self, claim: &VolumeClaim) -> bool {
         let promoted = claim.replication.promotion.as_ref();
+        let last_kept = promoted
+            .map_or(0, |last| last.epoch)
+            .max(claim.restored_over);
         self.aside.is_some()
-            && !promoted.is_some_and(|last| (1..=last.epoch).contains(&self.stamp.epoch))
+            && !(1..=last_kept).contains(&self.stamp.epoch)
             && claim.state == ClaimState::Confirmed
             && !claim.is_arriving
             && claim.copy.follows(self.stamp)
@@ -196,6 +199,16 @@ mod tests {
             assert_eq!(stray.is_superseded_by(&claim), expected);
             assert!(is_stray(claim.node, stamp, Some(&claim)));
         }
+        let (name, aside) = ("data".into(), Some(".old-1".into()));
+        claim.restored_over = 2;
+        assert!(
+            !StrayCopy {
+                name,
+                stamp: stamp(1, 2),
+                aside
+            }
+            .is_superseded_by(&claim)
+        );
         assert!(!claim.may_replace(None));
         assert!(!is_stray(claim.node, claim.copy, Some(&claim)));
         assert!(is_stray(node, claim.copy, Some(&claim)));

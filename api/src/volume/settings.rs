@@ -126,6 +126,8 @@ pub struct BackupSettings<'a> {
     pub keep: Vec<String>,
     pub before: Option<&'a str>,
     pub pause: Nanos,
+    /// No label limits the pause.
+    pub may_pause_longer: bool,
     /// The schedule is [`OFF`].
     pub is_off: bool,
     /// Repository and secret are the swarm's.
@@ -146,6 +148,7 @@ impl<'a> BackupSettings<'a> {
             pause: get(BACKUP_PAUSE)
                 .and_then(duration)
                 .unwrap_or(DEFAULT_PAUSE),
+            may_pause_longer: get(BACKUP_PAUSE).is_none(),
             is_off: get(BACKUP) == Some(OFF),
             is_shared: false,
         }
@@ -270,6 +273,24 @@ pub fn is_per_node<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
 /// `places` as in [`is_per_node`].
 pub fn has_one_home<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
     first(SCOPE, places) == Some("cluster")
+}
+
+/// True if two versions of a task may write to the volume at once; `places` as in [`is_per_node`].
+pub fn has_many_writers<'a>(places: impl IntoIterator<Item = &'a Labels>) -> bool {
+    first(labels::WRITERS, places) == Some("many")
+}
+
+/// Refuses the labels of a volume itself that only count in a service.
+pub fn check_of_volume(own: &Labels) -> Result<()> {
+    let is_setting =
+        |name: &&String| labels::group(name) == Some(labels::Group::Volume) && *name != SCOPE;
+    match own.keys().find(is_setting) {
+        Some(name) => Err(labels::refused(
+            name,
+            "it has no effect on a volume that is created by itself; give it to the service or its mount, or deploy the project with wsw deploy",
+        )),
+        None => Ok(()),
+    }
 }
 
 /// True if a drain moves the volume; `places` as in [`is_per_node`].

@@ -46,6 +46,10 @@ const FLAGS: &[Flag] = &[
         "Compose file (default: compose.yaml, here or in a directory above)",
     )
     .short('f'),
+    Flag::boolean(
+        "force",
+        "With --yes, also deploy a plan that leaves data behind",
+    ),
     Flag::boolean("no-cache", "Build without the cache"),
     Flag::boolean(
         "print",
@@ -141,8 +145,10 @@ async fn deploy(
         None => commit(&project.directory),
     };
     let review = match source {
-        Some(source) if !source.is_forced => Review::Data,
-        _ if matches.on("yes") => Review::None,
+        Some(source) if !source.is_forced => Review::Source,
+        Some(_) => Review::None,
+        _ if matches.on("yes") && matches.on("force") => Review::None,
+        _ if matches.on("yes") => Review::Data,
         _ => Review::Person,
     };
     release::run(&session, &project.name, stack, &matches, review).await

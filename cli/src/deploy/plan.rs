@@ -4,6 +4,7 @@ use wsw_engine_types::release::{Action, Fate, PlannedChange, PlannedData, Releas
 
 use crate::{
     compose::convert::Namespace,
+    errors::Error,
     format::{table, units},
 };
 
@@ -74,11 +75,23 @@ pub(super) fn data_warning(stack: &str, plan: &ReleasePlan) -> Option<String> {
     let (new, left) = (with(Fate::New), with(Fate::Left));
     let runs = (plan.changes.iter()).any(|it| it.kind == "service" && it.action != Action::Create);
     let parts = [("starts empty", new), ("left behind with its files", left)];
-    let parts = parts.iter().filter(|(_, names)| !names.is_empty());
+    let parts = parts.iter().filter(|(_, names)| runs && !names.is_empty());
     let parts: Vec<String> = parts
         .map(|(fate, names)| format!("{fate}: {names}"))
+        .chain(plan.doubts.iter().map(|it| plain(it)))
         .collect();
-    (runs && plan.number > 0 && !parts.is_empty()).then(|| parts.join("; "))
+    (plan.number > 0 && !parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// Refuses a plan that leaves data behind or is doubtful, as after a mistyped name. `force` is the command that means it.
+pub(super) fn check_data(stack: &str, plan: &ReleasePlan, force: &str) -> Result<(), Error> {
+    let leaves = plan.data.iter().any(|it| it.fate == Fate::Left) || !plan.doubts.is_empty();
+    match data_warning(stack, plan).filter(|_| leaves) {
+        Some(warning) => Err(Error::Plain(format!(
+            "{warning}. If that is meant, run {force}"
+        ))),
+        None => Ok(()),
+    }
 }
 
 #[cfg(test)]

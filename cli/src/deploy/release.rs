@@ -55,8 +55,10 @@ pub(super) fn warn(warnings: &[String]) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Review {
     None,
-    /// For a source.
+    /// Nobody reads it, so it may leave no data behind.
     Data,
+    /// The same for the commit of a source.
+    Source,
     Person,
 }
 
@@ -108,21 +110,25 @@ pub(super) async fn run(
     if is_dry {
         return Ok(());
     }
-    if review == Review::Data {
-        super::unattended::check_data(stack, &plan)?;
-    }
-    if review == Review::Person {
-        let answer = confirm::ask(&format!("Deploy {stack} as release {}?", plan.number));
-        answer.map_err(|_| {
-            Error::plain("Nothing was deployed. To deploy without the question, use --yes.")
-        })?;
-        request.token = Some(plan.token);
+    match review {
+        Review::None => {}
+        Review::Data => plan::check_data(stack, &plan, "wsw deploy --yes --force")?,
+        Review::Source => {
+            plan::check_data(stack, &plan, &format!("wsw source sync --force {stack}"))?
+        }
+        Review::Person => {
+            let answer = confirm::ask(&format!("Deploy {stack} as release {}?", plan.number));
+            answer.map_err(|_| {
+                Error::plain("Nothing was deployed. To deploy without the question, use --yes.")
+            })?;
+            request.token = Some(plan.token);
+        }
     }
     if is_in_two_steps {
         fill::all(session, &fills)
             .await
             .map_err(|error| match review {
-                Review::Data => super::unattended::try_again(error.to_string()),
+                Review::Source => super::unattended::try_again(error.to_string()),
                 _ => error,
             })?;
         let shown = plan.warnings;

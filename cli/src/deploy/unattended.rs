@@ -1,12 +1,10 @@
 //! `wsw deploy` for the commit of a source, where nobody reads the plan.
 //!
-//! Invariant: it removes no whole stack, and lets no service start on empty data in place of its own, unless a
-//! user has forced that.
+//! Invariant: it removes no whole stack.
 
 use std::path::Path;
 
 use wsw_api::source::{Deployment, TRY_AGAIN};
-use wsw_engine_types::release::{Action, Fate, ReleasePlan};
 
 use crate::{
     Session,
@@ -53,21 +51,5 @@ pub(super) fn check_project(
         None => Err(Error::plain(
             "the project has no services; to remove the stack, run wsw stack rm",
         )),
-    }
-}
-
-/// Refuses a plan that looks like a renamed or forgotten volume. A service that is removed may leave its own.
-pub(super) fn check_data(stack: &str, plan: &ReleasePlan) -> Result<(), Error> {
-    let is_new = |fate: &Fate| matches!(fate, Fate::New | Fate::Other(_));
-    let has = |is_meant: &dyn Fn(&Fate) -> bool| plan.data.iter().any(|it| is_meant(&it.fate));
-    let removes =
-        (plan.changes.iter()).any(|it| it.kind == "service" && it.action == Action::Remove);
-    match super::plan::data_warning(stack, plan) {
-        Some(warning) if has(&|fate| *fate == Fate::Left) && (has(&is_new) || !removes) => {
-            Err(Error::Plain(format!(
-                "{warning}. If that is meant, run wsw source sync --force {stack}"
-            )))
-        }
-        _ => Ok(()),
     }
 }

@@ -85,7 +85,7 @@ pub const RESTORE: &[Flag] = &[
     ADVERTISE,
     Flag::boolean(
         "copy",
-        "Restore beside the running swarm, without its nodes, backups and alerts",
+        "Restore beside the running swarm, without its nodes, and with no effect on the outside",
     ),
     Flag::string(
         "from",
@@ -124,6 +124,10 @@ pub const BACKUPS: &[Flag] = &[
     Flag::string(
         "backup-zone",
         "Time zone of these schedules (default \"UTC\")",
+    ),
+    Flag::string(
+        "copy-allow",
+        "What a restored copy may do to the outside (none|all|LIST)",
     ),
 ];
 

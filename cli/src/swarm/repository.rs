@@ -21,8 +21,11 @@ const SETTINGS: [(&str, &str, Option<&str>); 6] = [
     ("backup-zone", BACKUP_ZONE, None),
 ];
 
-/// Applies the flags `--backup-…` to a swarm's spec.
+/// Applies the flags `--backup-…` and `--copy-allow` to a swarm's spec.
 pub(super) fn change_labels(spec: &mut Value, matches: &Matches) {
+    if let Some(list) = matches.text("copy-allow") {
+        spec["Labels"][wsw_api::labels::COPY_ALLOW] = list.into();
+    }
     let to = matches.text("backup-to");
     let is_first = to.is_some() && spec["Labels"][BACKUP_TO].is_null();
     for (flag, label, default) in SETTINGS {

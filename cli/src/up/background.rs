@@ -222,6 +222,14 @@ pub async fn down(session: Session, matches: Matches) -> Result<(), Error> {
         }
         swarm::leave_now(&session, true).await?;
         output::line("Node left the swarm.")?;
+        if info.swarm().control() && info.swarm().managers() == 1 {
+            let file =
+                wsw_settings::left_swarm(Path::new(info.root_dir()), info.swarm().cluster().id());
+            output::line(&format!(
+                "To bring it back, run wsw up and wsw swarm leave --force, then wsw swarm restore {}",
+                file.display()
+            ))?;
+        }
     }
     if all {
         stop_containers(&session).await?;
@@ -257,7 +265,7 @@ async fn confirm_loss(session: &Session, info: &Info) -> Result<(), Error> {
         Err(_) => "any key-value stores, which cannot be listed now".to_owned(),
     };
     confirm::require(&format!(
-        "If the only manager leaves, the swarm's state is deleted, with {stores}. `wsw swarm backup` saves it."
+        "If the only manager leaves, the swarm ends, with {stores}. Only a file in the data root then has them."
     ))
 }
 

@@ -22,6 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
+use wsw_api::outside::Outside;
 use wsw_api::{Error, Result, Time};
 use wsw_manager::Manager;
 use wsw_planner::Store;
@@ -111,7 +112,11 @@ impl Sender {
             self.alerter.answered(&message, result, clock);
         }
         self.alerter.observe(view, problems, clock);
-        let settings = view.alert_settings().unwrap_or_default();
+        let settings = view
+            .alert_settings()
+            .ok()
+            .filter(|_| view.allows(Outside::Alerts));
+        let settings = settings.unwrap_or_default();
         let mut messages = self.alerter.due(view, &settings, clock);
         messages.extend(leader.and_then(|_| self.alerter.heartbeat(&settings, clock)));
         for message in messages {

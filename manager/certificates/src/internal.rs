@@ -41,6 +41,8 @@ pub async fn issue(job: &Job<'_>) -> Result<Issued> {
 /// Makes the PEM of a root certificate, followed by that of its key.
 fn root() -> Result<Vec<u8>> {
     let mut params = params(Vec::new(), ROOT_LIFETIME)?;
+    // It is never made again, so it has to be valid even if the clock is ahead now.
+    params.not_before = OffsetDateTime::UNIX_EPOCH;
     // A browser tells the roots of several swarms apart by their names.
     let name = format!("wsw internal authority {:08x}", rand::random::<u32>());
     params.distinguished_name.push(DnType::CommonName, name);

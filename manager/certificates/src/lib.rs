@@ -73,7 +73,7 @@ pub async fn keep(manager: Manager) {
             });
             // An old state would keep replaced objects in memory.
             known.view = view.clone();
-            for (at, host, work) in agenda(&view, &known.hosts, &known.acme) {
+            for (at, host, work) in agenda(&view, &known.hosts, &known.acme, now()) {
                 if at > now() {
                     sleep = sleep.min(Duration::from_nanos(at.since(now())));
                     break;

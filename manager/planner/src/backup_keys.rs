@@ -130,7 +130,13 @@ pub fn seed(view: &Store) -> Option<&PayloadData> {
 /// has no volume yet counts, because a restore needs the seed in the state that was saved before its first one.
 pub fn binds(view: &Store) -> bool {
     let has_worker = || view.nodes().any(|it| it.spec.role != NodeRole::Manager);
-    view.knows(Feature::RepositoryKeys) && (seed(view).is_some() || has_worker())
+    // Only the leader creates a bound repository, so another manager notices that it has not the same directory.
+    let may_differ = view.node_count() > 1
+        && view
+            .backup_settings()
+            .to
+            .is_some_and(|it| it.starts_with('/'));
+    view.knows(Feature::RepositoryKeys) && (seed(view).is_some() || has_worker() || may_differ)
 }
 
 /// State in which a job begins. A volume with a password of its own waits too, because the volumes of one task have

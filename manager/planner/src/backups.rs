@@ -9,21 +9,65 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::{Grant, Kind, Name, stack_of};
 use wsw_api::credential::{Bound, Destination};
+use wsw_api::feature::Feature;
 use wsw_api::id::ServiceId;
+use wsw_api::labels::BACKUP_PATHS;
 use wsw_api::labels::{BACKUP, BACKUP_SECRET, BACKUP_TO};
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind};
+use wsw_api::spec::{Mount, MountKind};
+use wsw_api::volume::ClaimedPath;
 use wsw_api::volume::settings::{self, BackupSettings};
 use wsw_api::volume::{Repository, STATE_REPOSITORY, VolumeClaim, credentials, has_s3_keys};
 
 pub use crate::store::places::url;
 pub(crate) use crate::store::places::{COPY_OF, secret_name};
 
-/// Returns the paths in which services keep data. No backup has them.
+/// Returns the paths of a service that the swarm's backup is to have.
+pub(crate) fn saved_paths(view: &Store, service: &Service) -> Vec<ClaimedPath> {
+    let (spec, labels) = (&service.spec, &service.spec.annotations.labels);
+    let Some((targets, pinned)) = labels.get(BACKUP_PATHS).zip(kept::pinned(spec)) else {
+        return Vec::new();
+    };
+    let is_on = view.knows(Feature::SafeBackups)
+        && view.claims_volumes()
+        && view.backup_settings().to.is_some()
+        && !BackupSettings::read(&[labels]).is_off;
+    let mounts = targets
+        .split(',')
+        .filter_map(|it| kept::mount_at(spec, it.trim()));
+    let binds = mounts.filter(|it| is_on && it.kind == MountKind::Bind && !it.read_only);
+    let source = |it: &Mount| it.source.trim_end_matches('/').to_owned();
+    binds
+        .map(|it| ClaimedPath {
+            pinned,
+            source: source(it),
+        })
+        .collect()
+}
+
+/// Returns the paths in which services keep data.
+pub fn written_paths(view: &Store) -> BTreeSet<String> {
+    let all = view.services().flat_map(|it| kept::written_paths(&it.spec));
+    all.map(|it| it.name().to_owned()).collect()
+}
+
+/// Returns the paths in which services keep data, and that no backup has.
 pub fn unsaved_paths(view: &Store) -> BTreeSet<String> {
+    let claims = view.volume_claims().filter(|it| it.binds());
+    let saved = BTreeSet::from_iter(claims.filter_map(|it| it.path.as_deref()));
+    let unsaved = |service: &Arc<Service>| {
+        let pinned = kept::pinned(&service.spec);
+        let is_saved = |path: &str| {
+            saved
+                .iter()
+                .any(|it| Some(it.pinned) == pinned && it.source == path)
+        };
+        let paths = kept::written_paths(&service.spec).map(|it| it.name().to_owned());
+        Vec::from_iter(paths.filter(|it| !is_saved(it)))
+    };
     let services = view.services().filter(|it| !it.spec.mode.is_global());
-    let paths = services.flat_map(|it| kept::written_paths(&it.spec));
-    paths.map(|it| it.name().to_owned()).collect()
+    services.flat_map(unsaved).collect()
 }
 
 /// A claimed volume with a schedule or a repository.

@@ -149,7 +149,10 @@ pub fn check_updates(before: &Store, after: &Store) {
             .any(|port| port.mode == PublishMode::Host);
         // In a full network, the new task gets the address of the old one.
         let lacks_addresses = is_network_full(before, service) || is_network_full(after, service);
-        if config.order == UpdateOrder::StopFirst || has_ports || has_limit || lacks_addresses {
+        let mut mounts = service.spec.task.container.mounts.iter();
+        let has_volume = mounts.any(|it| it.is_plain_volume() && !it.read_only);
+        let has_obstacle = has_ports || has_limit || lacks_addresses || has_volume;
+        if config.order == UpdateOrder::StopFirst || has_obstacle {
             continue;
         }
         for old in stopped {

@@ -16,6 +16,7 @@ use wsw_api::feature::Feature;
 use wsw_api::floating::{Assignment, Holder, Standing};
 use wsw_api::gateway::PROBLEM;
 use wsw_api::object::{Node, NodeState};
+use wsw_api::outside::Outside;
 use wsw_api::problem::{Kind, OTHER_PORT};
 use wsw_api::spec::Availability;
 use wsw_api::time::{Nanos, SECOND, Time};
@@ -63,6 +64,9 @@ fn silent_from(node: &Node) -> Option<Time> {
 
 /// The addresses in the gateway's config, each with its job; none if that cannot be read.
 fn configured(view: &Store) -> Option<BTreeMap<IpAddr, Option<String>>> {
+    if !view.allows(Outside::Addresses) {
+        return Some(BTreeMap::new());
+    }
     let settings = view.gateway_settings().ok();
     Some(
         settings

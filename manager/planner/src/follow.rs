@@ -20,6 +20,7 @@ use wsw_api::follow::{Follow, Followed, Phase, USER};
 use wsw_api::id::ServiceId;
 use wsw_api::labels::{BACKUP, BACKUP_TO};
 use wsw_api::object::{Service, UpdateState, UpdateStatus};
+use wsw_api::outside::Outside;
 use wsw_api::reference::name_and_digest;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::{DEFAULT_TIMEOUT, Part, Release, State, Step};
@@ -119,6 +120,9 @@ pub fn new_image<'a>(
 /// Returns what is due at this time of the wall clock.
 pub fn due(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Due {
     let mut due = Due::default();
+    if !view.allows(Outside::Tags) {
+        return due;
+    }
     // Services of one stack with new images share a release, so each waits for the others.
     let mut stacks: BTreeMap<&str, (Vec<Follower<'_>>, bool)> = BTreeMap::new();
     for service in view.services() {

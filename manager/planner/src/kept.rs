@@ -8,6 +8,7 @@ use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::id::NodeId;
 use wsw_api::labels::SCOPE;
+use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::{Mount, MountKind, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::volume::NAMED;
 use wsw_api::volume::data::{self, Data, Use};
@@ -141,12 +142,12 @@ pub(crate) fn pin(spec: &mut ServiceSpec, node: NodeId) {
     }
 }
 
-/// Returns the spec that a rollback from `current` to `earlier` writes. If a release has begun to keep the
+/// Returns the spec that a rollback from `current` to `earlier` writes. If a release or a stop has begun to keep the
 /// service's data since `earlier`, its tasks stay with that data.
 pub(crate) fn for_rollback(earlier: &Arc<ServiceSpec>, current: &ServiceSpec) -> Arc<ServiceSpec> {
-    if earlier.annotations.labels.contains_key(SCOPE)
-        || !settings::has_one_home([&current.annotations.labels])
-    {
+    let labels = &current.annotations.labels;
+    let is_kept = settings::has_one_home([labels]) || is_stopped(labels);
+    if earlier.annotations.labels.contains_key(SCOPE) || !is_kept {
         return earlier.clone();
     }
     let mut spec = ServiceSpec::clone(earlier);

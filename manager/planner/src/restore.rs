@@ -3,15 +3,16 @@
 //! Invariant: its claims may be older than the disks, so no task starts on a claimed volume before each
 //! node has reported its copies or is down.
 
+use crate::store::places::FOUND_PATHS;
 use crate::{Store, backup_keys, backups, volumes};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use wsw_api::alert::settings::CONFIG;
 use wsw_api::entry::{Change, MAX_ROWS};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, TaskId};
-use wsw_api::labels::{BACKUP, BACKUP_TO};
+use wsw_api::labels::{BACKUP, BACKUP_TO, COPY_ALLOW};
 use wsw_api::object::{Cluster, Node, NodeState, NodeStatus};
+use wsw_api::outside;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
 use wsw_api::spec::Availability;
 use wsw_api::task::{DesiredState, Task, TaskState, TaskStatus};
@@ -86,7 +87,9 @@ pub struct Recovery {
     pub survivors: BTreeSet<NodeId>,
     /// Names of the volumes on this node's disk.
     pub volumes: BTreeSet<String>,
-    /// The result runs beside the real swarm: it has no other node, and neither backs up nor alerts.
+    /// Paths of services that this node had before the restore.
+    pub found_paths: BTreeSet<String>,
+    /// The result runs beside the real swarm: it has no other node, and does nothing to the [`outside`].
     pub is_copy: bool,
     /// By the wall clock.
     pub now: Time,
@@ -148,6 +151,9 @@ impl Recovery {
         if self.is_copy {
             labels.insert(BACKUP.into(), OFF.into());
             labels.insert(backups::COPY_OF.into(), self.from.clone());
+            labels.insert(COPY_ALLOW.into(), outside::NONE.into());
+            let found = Vec::from_iter(self.found_paths.iter().map(String::as_str));
+            labels.extend((!found.is_empty()).then(|| (FOUND_PATHS.into(), found.join("\n"))));
         }
         let repository = Repository {
             url: backups::url(&self.from, STATE_REPOSITORY),
@@ -159,8 +165,6 @@ impl Recovery {
             new.spec.data = self.credentials.clone();
             Change::PutPayload(Arc::new(new))
         });
-        let alerts = store.payload_by_name(PayloadKind::Config, CONFIG);
-        let alerts = alerts.filter(|it| self.is_copy && store.payload_in_use(&it.id).is_none());
         let record = SwarmBackups {
             saves: Backups {
                 since: Some(self.now),
@@ -169,14 +173,14 @@ impl Recovery {
             },
             checks: Backups::default(),
             is_requested: false,
+            homes: 0,
             repository,
         };
         let own = [
             Change::PutCluster(Box::new(cluster)),
             Change::SetSwarmBackups(Some(Arc::new(record))),
         ];
-        let alerts = alerts.map(|it| Change::RemovePayload(it.id));
-        own.into_iter().chain(secret).chain(alerts).collect()
+        own.into_iter().chain(secret).collect()
     }
 }
 

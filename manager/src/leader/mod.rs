@@ -97,6 +97,8 @@ pub struct Leader<'a, RT: AsyncRuntime> {
     swept: Instant,
     /// Time before which only a write begins the next round.
     rests_until: Instant,
+    /// Until then a full disk does not stop its entries.
+    frees_until: Instant,
     /// Whether all arrivals of this iteration were heartbeats; none without arrivals.
     only_heartbeats: Option<bool>,
 }
@@ -138,6 +140,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             trust_checked: None,
             swept: Instant::now(),
             rests_until: Instant::now(),
+            frees_until: Instant::now(),
             only_heartbeats: None,
         }
     }
@@ -304,7 +307,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
 
     /// Reports whether the next round already has work.
     fn is_due(&self) -> bool {
-        !self.node.space.is_low()
+        self.may_propose()
             && (!self.writes.is_empty()
                 || !self.changes.is_empty()
                 || self.agenda.is_due(self.clock.now()))
@@ -325,7 +328,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
         let agenda = self
             .agenda
             .next_wake()
-            .filter(|_| !self.node.space.is_low())
+            .filter(|_| self.may_propose())
             .map(|at| self.clock.when(at));
         let sessions = self.workers.next_wake().map(|at| self.clock.when(at));
         agenda

@@ -29,6 +29,9 @@ const LEASE_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Time for which a manager that stops waits for the entry in progress.
 const STOP_PATIENCE: Duration = Duration::from_secs(3);
 
+/// Time after a removal on a full disk in which its tasks stop and report that.
+const FREEING_PERIOD: std::time::Duration = std::time::Duration::from_secs(60);
+
 /// Queued writes by request id. A client that retries has several under one id.
 type QueuedWrites = BTreeMap<RequestId, Vec<QueuedWrite>>;
 type ProposeError<RT> = RaftError<Types<RT>, ClientWriteError<Types<RT>>>;
@@ -38,7 +41,12 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
     pub(super) async fn round(&mut self, stop: &CancellationToken) -> Result<(), Exit> {
         if self.node.space.is_low() && !self.node.space.restore() {
             self.refuse_writes();
-            return Ok(());
+            if !self.writes.is_empty() {
+                self.frees_until = Instant::now() + FREEING_PERIOD;
+            }
+            if !self.may_propose() {
+                return Ok(());
+            }
         }
         let now = self.clock.now();
         if self.writes.is_empty() && self.changes.is_empty() && !self.agenda.is_due(now) {
@@ -191,9 +199,18 @@ impl<RT: AsyncRuntime> Leader<'_, RT> {
         }
     }
 
-    /// Rejects all queued writes because the disk is full.
+    /// False while the disk is full, unless a write is freeing space. That takes the room of the reserve.
+    pub(super) fn may_propose(&self) -> bool {
+        !self.node.space.is_low() || Instant::now() < self.frees_until
+    }
+
+    /// Rejects the queued writes because the disk is full, except for those that free space.
     fn refuse_writes(&mut self) {
-        for queued in std::mem::take(&mut self.writes) {
+        let all = std::mem::take(&mut self.writes).into_iter();
+        let (freeing, refused): (Vec<_>, Vec<_>) =
+            all.partition(|it| it.request.write.frees_space());
+        self.writes.extend(freeing);
+        for queued in refused {
             let full = Error::unavailable(
                 "no space left on device: the manager's state cannot grow; free some space, writes then go on by themselves",
             );

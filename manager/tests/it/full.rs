@@ -76,7 +76,8 @@ async fn full_disk_refuses_writes_until_there_is_room() {
                 .iter()
                 .all(|name| store.service_by_name(name).is_some())
     );
-    assert!(manager.write(Write::RemoveService { id }).await.is_err());
+    // It may free space.
+    manager.write(Write::RemoveService { id }).await.unwrap();
     disk.free();
     let after = loop {
         match manager

@@ -69,6 +69,10 @@ pub trait ImageStore: Send + Sync + 'static {
     async fn image_check_bare_tag(&self, _tag: &str, _lookup: Option<&Lookup>) -> Result<()> {
         Ok(())
     }
+    /// Measures the disk space of images and build steps, packed and unpacked.
+    async fn image_disk_usage(&self) -> Option<u64> {
+        None
+    }
     /// Returns the paths that a container image declares as volumes, without pulling it.
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {
         Ok(self.image(lookup.reference()).await?.volumes)

@@ -12,23 +12,19 @@ use futures_util::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::Arc;
-use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::access::ImageRules;
 use wsw_api::event::Action;
 use wsw_api::reference::Reference;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::spec::Platform;
+use wsw_api::time::Nanos;
 use wsw_api::{Error, Result, TaskId, Time};
 use wsw_dockerapi::image_store::{
     Archive, Code, Image, ImageDescriptor, ImageRemoval, ImageStore, Lookup, ProgressStream, Prune,
     Step,
 };
 use wsw_images::{self as store, ImageUser, Images, Sink};
-
-/// Interval at which unused images are removed; each stays for an hour anyway.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 impl DaemonBackend {
     fn store(&self) -> &Images {
@@ -90,29 +86,14 @@ impl DaemonBackend {
         done
     }
 
-    /// Removes at intervals the images that neither a tag nor a task nor a service needs.
-    pub fn start_sweeping(self: &Arc<Self>) {
-        let backend = Arc::downgrade(self);
-        tokio::spawn(async move {
-            loop {
-                // Not at once: the tasks of the previous daemon process are adopted first, and they
-                // need images, too.
-                tokio::time::sleep(SWEEP_INTERVAL).await;
-                let Some(backend) = backend.upgrade() else {
-                    return;
-                };
-                backend.sweep().await;
-            }
-        });
-    }
-
-    async fn sweep(&self) {
+    /// Removes the images that neither a tag nor a task nor a service has needed for this long.
+    pub(super) async fn sweep(&self, period: Nanos) {
         if self.node.standalones.has_unknown_images() {
             // Any image may be the one of a container whose record cannot be read.
             return;
         }
         let running = || self.images_in_use().into_keys().collect::<BTreeSet<_>>();
-        let (named, services) = match self.node.manager() {
+        let (mut named, services) = match self.node.manager() {
             Ok(manager) => match manager.read().await {
                 Ok(view) => {
                     let services = view.all_services().map(|it| it.id);
@@ -123,10 +104,15 @@ impl DaemonBackend {
             },
             Err(_) => (Vec::new(), None),
         };
+        named.extend(self.node.runtime.volumes().awaited_images());
         if let Err(error) = self.store().release_pins(services).await {
             tracing::warn!(%error, "cannot remove the pins of removed services");
         }
-        match self.store().collect(running, named, host::now()).await {
+        match self
+            .store()
+            .collect(running, named, host::now(), period)
+            .await
+        {
             Ok(0) => {}
             Ok(gone) => tracing::info!(gone, "removed unused images"),
             Err(error) => tracing::warn!(%error, "cannot remove unused images"),
@@ -347,12 +333,21 @@ impl ImageStore for DaemonBackend {
             let view = self.node.manager().map(|it| it.store()).unwrap_or_default();
             let released =
                 released_images(&view).filter_map(|name| self.store().of_task(&name).ok());
-            let mut all = users(released.map(|image| (image.digest, TaskId::default(), false)));
+            // A service that is stopped or sleeps has no task, and no registry may have its image.
+            let named = named_images(&view)
+                .into_iter()
+                .filter_map(|name| self.store().of_task(&name).ok());
+            let kept = released.chain(named.filter(Image::is_local));
+            let mut all = users(kept.map(|image| (image.digest, TaskId::default(), false)));
             all.extend(self.images_in_use());
             all
         };
         let (done, freed) = self.store().prune(prune, in_use).await?;
         Ok((self.removed(&images, done), freed))
+    }
+
+    async fn image_disk_usage(&self) -> Option<u64> {
+        Some(self.store().disk_usage().await)
     }
 
     async fn image_layer_sizes(&self) -> BTreeMap<String, u64> {

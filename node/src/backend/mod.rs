@@ -6,6 +6,7 @@
 //! Never: decides anything about the cluster; refuses only what this node cannot do.
 
 mod cpusets;
+mod disk_keeper;
 mod events;
 mod execs;
 mod files;

@@ -95,6 +95,8 @@ impl Node {
             guards_images: false,
             taken: Arc::default(),
         };
+        let services = backup.store.services().map(|it| (it.id, it.spec.clone()));
+        self.runtime.expect_paths(services.collect()).await?;
         self.seal.set(&backup.identity);
         let restore = || Manager::restore(self.manager_config(&record), backup);
         let manager = Part::Manager.run(restore).await?;

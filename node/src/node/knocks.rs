@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
@@ -54,16 +54,22 @@ pub(super) async fn keep(manager: Manager) {
 }
 
 async fn watch(manager: Manager, node: NodeId, addr: SocketAddr) {
-    let mut has_shim = false;
+    // Behind a NAT, the node's own address may be that of another machine here.
+    let store = manager.store();
+    let seen_at = store
+        .node(&node)
+        .and_then(|it| it.status.addr.parse::<IpAddr>().ok());
+    let mut needs_echo = seen_at.is_some_and(|ip| !ip.is_loopback() && ip != addr.ip());
+    drop(store);
     loop {
         let next = Instant::now() + KNOCK_INTERVAL;
         match timeout_at(next, knock(addr)).await {
             Ok(Ok(Answer::Echo)) => {
-                has_shim = true;
+                needs_echo = true;
                 manager.report_answer(node).await;
             }
             // Without the shim that it had, the machine has been restarted.
-            Ok(Ok(Answer::Refusal)) if !has_shim => manager.report_answer(node).await,
+            Ok(Ok(Answer::Refusal)) if !needs_echo => manager.report_answer(node).await,
             Ok(Err(error)) => tracing::debug!(%node, %error, "cannot knock"),
             Ok(Ok(Answer::Refusal)) | Err(_) => {}
         }

@@ -33,6 +33,7 @@ mod platform;
 mod plugins;
 mod recovery;
 mod resume;
+mod state_copies;
 mod swarm;
 mod swarm_backups;
 mod tags;

@@ -262,6 +262,9 @@ impl Node {
                 }
             });
         }
+        if record.get().role == wsw_api::spec::NodeRole::Worker {
+            super::state_copies::remove(&self.paths.data_root, record.get().cluster);
+        }
         let _following = manager
             .iter()
             .flat_map(|manager| {
@@ -279,6 +282,7 @@ impl Node {
                         Box::pin(wsw_manager::job_calls::move_addresses(manager.clone())),
                         wsw_alerts::keep(manager.clone()),
                         super::knocks::keep(manager.clone()),
+                        super::state_copies::keep(node.clone(), manager.clone()),
                         Box::pin(super::delivery::keep(node.clone(), manager.clone())),
                         super::backup_keys::keep(node.clone(), manager.clone(), bindings.clone()),
                         swarm_backups::keep(node, manager, bindings),

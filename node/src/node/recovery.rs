@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use wsw_api::host_labels;
+use wsw_api::outside::Outside;
 use wsw_api::reference::{Reference, name_and_digest};
 use wsw_api::volume::STATE_REPOSITORY;
 use wsw_api::{Error, NodeId, Result};
@@ -28,7 +29,7 @@ use wsw_net::{Endpoint, ExpectedPeer, Protocol};
 use wsw_planner::restore::Recovery;
 use wsw_planner::volumes::node_name;
 use wsw_planner::{Store, access, backup_keys, backups};
-use wsw_runtime::volumes::Restic;
+use wsw_runtime::volumes::{Restic, Volumes};
 
 /// Longest wait for a node of the old swarm, and the number of those that are asked at a time.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,6 +41,31 @@ const FOREIGN_STATE: &str = "was not saved with this password, so a worker may h
 
 /// Digests of images, by their names in services.
 type Digests = BTreeMap<String, String>;
+
+/// Returns the claims whose paths need no restore, and all paths of services that exist on this machine. A copy
+/// touches none of them, because the running swarm may use them.
+fn find_paths(
+    volumes: &Volumes,
+    state: &Store,
+    is_copy: bool,
+) -> Result<(Vec<String>, BTreeSet<String>)> {
+    let mut found = backups::written_paths(state);
+    found.retain(|it| Path::new(it).exists());
+    let mut whole = Vec::new();
+    for claim in state.volume_claims() {
+        let Some(path) = claim.path.as_ref().map(|it| Path::new(&it.source)) else {
+            continue;
+        };
+        let has_files = match is_copy {
+            true => Ok(path.is_dir()),
+            false => volumes.has_files_or_waits(path),
+        };
+        if has_files.map_err(|error| Error::internal(format!("{}: {error}", path.display())))? {
+            whole.push(claim.name.clone());
+        }
+    }
+    Ok((whole, found))
+}
 
 impl Node {
     /// Makes this node the only manager of the swarm in a repository.
@@ -148,7 +174,16 @@ impl Node {
             let name = node_name(&backup.store, survivor);
             sink.message("", format!("node {name}: it still runs, and keeps its volumes, but is suspended; if this manager has a new address, it counts as down until you also run there what wsw swarm join-token worker prints")).await;
         }
+        if source.is_copy {
+            let text = format!(
+                "copy: these wait for wsw swarm update --copy-allow: {}",
+                Outside::words()
+            );
+            sink.message("", text).await;
+        }
         let volumes = self.runtime.volumes().list().into_iter();
+        let (paths, found_paths) =
+            find_paths(self.runtime.volumes(), &backup.store, source.is_copy)?;
         backup.recovery = Some(Recovery {
             from: source.from,
             credentials: source.credentials,
@@ -157,7 +192,9 @@ impl Node {
             volumes: volumes
                 .filter(|it| it.is_claimed)
                 .map(|it| it.name)
+                .chain(paths)
                 .collect(),
+            found_paths,
             is_copy: source.is_copy,
             now: host::now(),
         });

@@ -231,6 +231,9 @@ impl Node {
             .member()
             .ok_or_else(|| Error::unavailable(NOT_A_MEMBER))?;
         if force {
+            if let Some(manager) = member.manager() {
+                Box::pin(self.save_before_leaving(manager)).await?;
+            }
             // Demoted first, so that the other managers keep their quorum.
             self.resign(&member).await;
         } else if let Some(message) = leave::objection(&member) {
@@ -245,11 +248,7 @@ impl Node {
             Error::internal(format!("cannot remove the membership record: {error}"))
         })?;
         self.runtime.volumes().sign_off(Goodbye::Leaving).await;
-        self.runtime.volumes().hand_over(Goodbye::Leaving).await;
-        *self.member.write() = None;
         self.workers.send_replace(None);
-        self.managers.send_replace(None);
-        self.trust.send_replace(None);
         member
             .worker
             .gateway()
@@ -258,6 +257,10 @@ impl Node {
             .await;
         member.unlink();
         member.worker.clone().leave().await;
+        self.runtime.volumes().hand_over(Goodbye::Leaving).await;
+        *self.member.write() = None;
+        self.managers.send_replace(None);
+        self.trust.send_replace(None);
         member.wait_for_goodbye().await;
         if let Some(manager) = member.manager() {
             manager.clone().shutdown().await;

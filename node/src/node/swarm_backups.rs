@@ -139,14 +139,17 @@ async fn run(node: Arc<Node>, view: Store, bindings: &Bindings) -> Result<Backup
     }
     // The first worker may have got a key since this backup began.
     let restic = bindings.latest(restic, &own.repository);
-    let snapshot = restic.back_up(&scratch.0, TOP, Some(&tag), |_| ()).await?;
+    let made = restic.back_up(&scratch.0, TOP, Some(&tag), |_| ()).await?;
     let warning = match missing.first_key_value() {
         // Earlier snapshots may have it, so they stay.
         Some((image, why)) => Some(format!("the new one lacks the image {image}: {why}")),
-        None => restic.forget(&backup.keep, None).await.err(),
+        None => restic.forget(&backup.keep, None, &made).await.err(),
     };
     let warning = warning.as_deref().map(cut);
-    Ok(BackupProgress::Done { snapshot, warning })
+    Ok(BackupProgress::Done {
+        snapshot: made.id,
+        warning,
+    })
 }
 
 /// Returns the tag of this swarm's snapshots.
@@ -251,10 +254,15 @@ async fn check(
     for (what, repository) in all {
         let restic = bindings.open(view, repository, Access::Read).await;
         let restic = restic.map_err(|why| format!("{what}: {why}"))?;
+        let read_last = async || {
+            let last = restic.tagged_snapshots().await?.pop();
+            restic
+                .read_back(&last.ok_or("it has no snapshot")?.0.id)
+                .await
+        };
         // A backup may have removed the snapshot meanwhile.
-        if restic.read_back("latest").await.is_err() {
-            let again = restic.read_back("latest").await;
-            again.map_err(|why| format!("{what}: {why}"))?;
+        if read_last().await.is_err() {
+            read_last().await.map_err(|why| format!("{what}: {why}"))?;
         }
     }
     let last = own.saves.last.as_ref().map(|(_, last)| last.id.clone());

@@ -12,8 +12,10 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use wsw_api::access::{AUDIT_LOGS, Access};
+use wsw_api::access::AUDIT_LOGS;
+use wsw_api::outside::Outside;
 use wsw_api::problem::Warning;
+use wsw_api::spec::LogDriver;
 use wsw_dockerapi::Backend;
 use wsw_log_drivers::Origin;
 use wsw_manager::Manager;
@@ -55,6 +57,10 @@ async fn follow(node: &Weak<Node>, manager: &Manager) -> Option<()> {
     loop {
         applied.borrow_and_update();
         let access = manager.store().access().cloned().unwrap_or_default();
+        let audit = access
+            .audit
+            .clone()
+            .filter(|_| manager.store().allows(Outside::Logs));
         let node = node.upgrade()?;
         if access.port != served {
             servers.shutdown().await;
@@ -65,9 +71,9 @@ async fn follow(node: &Weak<Node>, manager: &Manager) -> Option<()> {
             *node.port_problem.lock() = None;
         }
         // Before the first state is loaded, the settings only seem to be gone.
-        if !access.authority.is_empty() && shipped.as_ref() != Some(&access.audit) {
-            node.ship_audit_log(&access).await;
-            shipped = Some(access.audit.clone());
+        if !access.authority.is_empty() && shipped.as_ref() != Some(&audit) {
+            node.ship_audit_log(audit.as_ref()).await;
+            shipped = Some(audit);
         }
         drop(node);
         if access.port == served {
@@ -123,7 +129,7 @@ impl Node {
         Ok(())
     }
 
-    async fn ship_audit_log(&self, access: &Access) {
+    async fn ship_audit_log(&self, driver: Option<&LogDriver>) {
         for log in AUDIT_LOGS {
             let origin = Origin {
                 id: wsw_dockerapi::container_id(log),
@@ -133,11 +139,7 @@ impl Node {
                 labels: [("job".into(), TAG.into())].into(),
                 ..Origin::default()
             };
-            if let Err(error) = self
-                .shipper
-                .replace(log, access.audit.clone(), origin)
-                .await
-            {
+            if let Err(error) = self.shipper.replace(log, driver.cloned(), origin).await {
                 tracing::warn!(%error, "cannot send the audit log to its receiver");
             }
         }

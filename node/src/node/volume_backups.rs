@@ -10,6 +10,7 @@ use std::time::Duration;
 use wsw_api::exec::Command;
 use wsw_api::labels::BACKUP_BEFORE;
 use wsw_api::payload::PayloadData;
+use wsw_api::volume::data::{self, Data};
 use wsw_api::volume::{HookTasks, MAX_REASON, Snapshot};
 use wsw_api::{LocalTask, NodeId, TaskId, TaskState};
 use wsw_net::{Close, Connection, FrameReceiver, FrameSender, Handler, Protocol};
@@ -143,6 +144,26 @@ impl Writers for Users {
             },
         };
         Err(format!("the command of {BACKUP_BEFORE}: {why}"))
+    }
+
+    fn of_path(&self, path: &std::path::Path) -> Vec<TaskId> {
+        let path = Data::Path(path.to_string_lossy().into());
+        let writes = |task: &LocalTask| {
+            let uses = task
+                .template
+                .iter()
+                .flat_map(|it| data::uses(&it.spec.container, &it.annotations.labels));
+            task.is_running()
+                && uses
+                    .into_iter()
+                    .any(|it| it.writes && it.data.overlaps(&path))
+        };
+        self.0
+            .tasks()
+            .into_iter()
+            .filter(writes)
+            .map(|it| it.id)
+            .collect()
     }
 
     async fn started(&self, task: TaskId) -> Option<Box<dyn Writer>> {

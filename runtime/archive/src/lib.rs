@@ -48,6 +48,8 @@ pub mod path;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
 mod reader;
+#[cfg(target_os = "linux")]
+pub mod space;
 mod sparse;
 #[cfg(target_os = "linux")]
 pub mod untrusted;

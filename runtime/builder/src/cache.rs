@@ -21,13 +21,19 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, RwLock};
 use wsw_api::Time;
+use wsw_archive::space::Space;
 
 /// Steps that are remembered; beyond it the longest unused ones are removed.
 const MAX_RECORDS: usize = 5_000;
 /// Size of all layers that the cache keeps, and of its mounts.
 const MAX_CACHE: u64 = 20 << 30;
+/// Records that give way between two looks at the disk.
+const REMOVED_AT_ONCE: usize = 4;
+/// Interval of those looks during a build.
+const SPACE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Remembered step of a build, or a cache mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,11 +196,44 @@ impl Cache {
 
     /// Removes records that no running build uses. Returns them.
     pub(crate) async fn prune(&self, prune: &Prune) -> Result<Vec<Record>, Error> {
-        let disk = rustix::fs::statvfs(&self.directory)
-            .map_err(|error| files::at("statfs", "build cache", std::io::Error::from(error)))?;
-        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        let free = self.space()?.free;
         self.remove(prune.surplus(self.records().await?, free))
             .await
+    }
+
+    fn space(&self) -> Result<Space, Error> {
+        Space::of(&self.directory).map_err(|error| files::at("statfs", "build cache", error))
+    }
+
+    /// Removes the longest unused records, a few at a time. Returns true once the disk has so many bytes free. It
+    /// asks the disk, because a layer is freed only with the last record that has it.
+    pub(crate) async fn give_way(&self, min_free: u64) -> Result<bool, Error> {
+        let mut records = self.records().await?;
+        records.retain(|it| !it.in_use && !it.is_shared && (it.has_layers || it.is_mount));
+        for oldest in records.rchunks(REMOVED_AT_ONCE) {
+            if self.space()?.free < min_free {
+                self.remove(oldest.to_vec()).await?;
+            }
+        }
+        Ok(self.space()?.free >= min_free)
+    }
+
+    /// Returns the error of a build as soon as the disk has only its reserve left, even without the cache.
+    pub(crate) async fn out_of_room(&self) -> Error {
+        loop {
+            let Some(space) = self.space().ok().filter(|it| it.free < it.reserve()) else {
+                tokio::time::sleep(SPACE_INTERVAL).await;
+                continue;
+            };
+            // An error of the removal leaves the disk as full.
+            let _ = self.give_way(space.headroom()).await;
+            if self.space().is_ok_and(|it| it.free < it.reserve()) {
+                return Error::Failed(format!(
+                    "no space left for the build: the last {} bytes of the disk are left to tasks; see `wsw system df -v`",
+                    space.reserve()
+                ));
+            }
+        }
     }
 
     /// Removes those records that no build has begun to use since the list was made. Returns them.

@@ -140,12 +140,23 @@ impl Builder {
         tokio::select! {
             built = work(session) => built,
             () = gone.closed() => Err(Error::Cancelled),
+            full = self.cache.out_of_room() => Err(full),
         }
     }
 
     /// Returns the records of the build cache, the latest used first.
     pub async fn records(&self) -> Result<Vec<Record>, Error> {
         self.cache.records().await
+    }
+
+    /// Removes the longest unused records until the disk has so many bytes free, and then the kept contexts.
+    pub async fn give_way(&self, min_free: u64) -> Result<(), Error> {
+        if !self.cache.give_way(min_free).await? {
+            let contexts = self.contexts();
+            // An error means that the daemon is shutting down.
+            let _ = tokio::task::spawn_blocking(move || contexts.trim(0)).await;
+        }
+        Ok(())
     }
 
     /// Removes records of the build cache and returns them.

@@ -40,6 +40,8 @@ pub(crate) struct Snapshots {
     directory: PathBuf,
     /// Locks of the layers that are being unpacked, by chain id.
     locks: Mutex<BTreeMap<String, Arc<Mutex<()>>>>,
+    /// Disk space of the layers that have been measured. A layer does not change.
+    sizes: Mutex<BTreeMap<PathBuf, u64>>,
 }
 
 impl Snapshots {
@@ -58,7 +60,27 @@ impl Snapshots {
         Ok(Self {
             directory,
             locks: Mutex::default(),
+            sizes: Mutex::default(),
         })
+    }
+
+    /// Returns the disk space of all layers. Blocking.
+    pub(crate) fn size(&self) -> u64 {
+        let layers = fs::read_dir(&self.directory)
+            .into_iter()
+            .flatten()
+            .flatten();
+        let complete = layers.filter(|it| !it.file_name().as_encoded_bytes().starts_with(b"."));
+        let mut sizes = self.sizes.lock();
+        let measure = |path: PathBuf| {
+            let size = sizes
+                .get(&path)
+                .copied()
+                .unwrap_or_else(|| wsw_archive::space::used_by(&path));
+            (path, size)
+        };
+        *sizes = complete.map(|it| it.path()).map(measure).collect();
+        sizes.values().sum()
     }
 
     /// Returns the directories of an image's layers, the lowest first. Missing ones are unpacked.

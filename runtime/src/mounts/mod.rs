@@ -228,8 +228,9 @@ impl Mounts {
         path: &Path,
         create: bool,
     ) -> Result<Source> {
+        self.paths.check_kept(request, path)?;
         let guarded = source::guarded(path, self.paths.take(request, mount, path))?;
-        match (guarded, self.shim) {
+        let source = match (guarded, self.shim) {
             (None, _) => source::bind(path, create),
             (Some(opened), Some(_)) => source::for_guest(path, opened),
             // The shim would look the path up again, when it may lead somewhere else.
@@ -240,7 +241,8 @@ impl Mounts {
                     path.display()
                 ),
             )),
-        }
+        }?;
+        self.paths.note_kept(request, path).map(|()| source)
     }
 
     fn find_volume(

@@ -7,6 +7,7 @@
 //! outlasts its task and its grant. A path whose meaning a user can change is mounted by its descriptor.
 
 use crate::executor::TaskRequest;
+use crate::volumes::kept_paths::{self, KeptPaths};
 use crate::volumes::{Kind, Volumes};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -39,6 +40,7 @@ struct Shared {
     volumes: PathBuf,
     /// Tasks whose stacks have grants.
     granted: Mutex<BTreeSet<TaskId>>,
+    kept: KeptPaths,
 }
 
 /// Returns the source of a bind mount, or the device of a volume that stands for a path.
@@ -51,6 +53,11 @@ pub(crate) fn path_of(mount: &Mount, volumes: &Volumes) -> Option<PathBuf> {
         },
         MountKind::Tmpfs => None,
     }
+}
+
+fn holds_data(task: &TaskRequest, path: &Path) -> bool {
+    let written = kept_paths::written(&task.spec.container, &task.service_labels);
+    task.standalone.is_none() && written.iter().any(|it| it == path)
 }
 
 fn is_writable(mount: &Mount) -> bool {
@@ -66,7 +73,36 @@ impl NodePaths {
             announced: Mutex::default(),
             volumes: volumes.canonicalize().unwrap_or_else(|_| volumes.into()),
             granted: Mutex::default(),
+            kept: KeptPaths::new(data_root),
         }))
+    }
+
+    pub(crate) fn kept(&self) -> &KeptPaths {
+        &self.0.kept
+    }
+
+    /// Holds a task back whose service has had files in this path, and would start without them.
+    pub(crate) fn check_kept(
+        &self,
+        task: &TaskRequest,
+        path: &Path,
+    ) -> wsw_api::runtime::Result<()> {
+        match holds_data(task, path) {
+            true => self.0.kept.check(task.service, path),
+            false => Ok(()),
+        }
+    }
+
+    /// Records a path that a task is about to get.
+    pub(crate) fn note_kept(
+        &self,
+        task: &TaskRequest,
+        path: &Path,
+    ) -> wsw_api::runtime::Result<()> {
+        match holds_data(task, path) {
+            true => self.0.kept.note(task.service, path),
+            false => Ok(()),
+        }
     }
 
     /// Notes that the stack of a task has grants. Returns false if that was known.

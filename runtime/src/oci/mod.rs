@@ -142,6 +142,15 @@ impl Containers {
         Ok(containers)
     }
 
+    /// True if an earlier daemon process has left shims, which may have containers.
+    pub(crate) fn have_run(config: &Config) -> bool {
+        let has_entries = |name: &str| {
+            std::fs::read_dir(config.exec_root.join("oci").join(name))
+                .is_ok_and(|mut it| it.next().is_some())
+        };
+        has_entries("g") && has_entries("b")
+    }
+
     async fn with(
         config: &Config,
         stores: &Stores,

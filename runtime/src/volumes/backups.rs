@@ -17,12 +17,16 @@ use std::time::Duration;
 use wsw_api::id::JobId;
 use wsw_api::labels::BACKUP_PAUSE;
 use wsw_api::payload::PayloadData;
+use wsw_api::time::Nanos;
 use wsw_api::volume::keys::RepositoryKey;
 use wsw_api::volume::{Backup, BackupProgress, CopyState, Repository, Snapshot, VolumeClaim, cut};
 use wsw_archive::mirror::Pass;
 
 /// Interval of checks that a backup or restore is still wanted.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Factor by which the limit of a pause grows when it was too short.
+const PAUSE_GROWTH: u64 = 4;
 
 /// Volumes that this node is to back up in one pause, by name.
 pub type BackupJob = BTreeMap<String, Backup>;
@@ -208,16 +212,19 @@ impl Volumes {
         for (((name, backup), restic), shadow) in job.iter().zip(repositories).zip(shadows) {
             let upload = async {
                 let sent = |bytes| self.report_backup(name, backup, BackupProgress::Sending(bytes));
-                let snapshot = restic
+                let made = restic
                     .back_up(shadow.path(), disk::DATA, backup.owner.as_deref(), sent)
                     .await?;
                 let warning = restic
-                    .forget(&backup.keep, backup.owner.as_deref())
+                    .forget(&backup.keep, backup.owner.as_deref(), &made)
                     .await
                     .err()
                     .as_deref()
                     .map(cut);
-                Ok(BackupProgress::Done { snapshot, warning })
+                Ok(BackupProgress::Done {
+                    snapshot: made.id,
+                    warning,
+                })
             };
             match self
                 .while_wanted(|state| state.wants(name, backup), upload)
@@ -246,19 +253,39 @@ impl Volumes {
                 }
             }
         }
+
+        // The strictest volume decides.
+        let pausing = || job.values().filter(|backup| backup.pause > 0);
+        let mut limit = pausing().map(|backup| backup.pause).min();
+        let longest = pausing()
+            .map(|backup| backup.pause.max(backup.longest_pause))
+            .min();
+        loop {
+            match self.copy_in_pause(job, limit, writers).await? {
+                Err(error) if error.kind() == io::ErrorKind::TimedOut && limit < longest => {
+                    limit = longest.min(limit.map(|it| it.saturating_mul(PAUSE_GROWTH)));
+                    tracing::info!(volumes = ?job.keys(), "a backup needs a longer pause");
+                }
+                copied => return copied.map_err(|error| error.to_string()),
+            }
+        }
+    }
+
+    /// Makes one attempt. The inner error is that of the pause.
+    async fn copy_in_pause(
+        &self,
+        job: &BackupJob,
+        limit: Option<Nanos>,
+        writers: &dyn Writers,
+    ) -> Result<io::Result<Vec<Incomplete>>, String> {
         let (this, own) = (self.clone(), job.clone());
         let mut shadows = blocking(move || this.copy_live(&own)).await?;
 
-        let limit = job
-            .values()
-            .map(|backup| backup.pause)
-            .filter(|pause| *pause > 0)
-            .min();
         let _held = Held(self, job);
         self.lock().backups.held.extend(job.keys().cloned());
         let directory = self.directory.clone();
         let copy_rest = move |freezers: Vec<Freezer>| {
-            blocking(move || {
+            let copy = move || {
                 let limit = limit.filter(|_| !freezers.is_empty());
                 let limit = limit.map(|limit| (Duration::from_nanos(limit), BACKUP_PAUSE));
                 let pause = limit.map(|limit| Pause::begin(&directory, freezers, limit));
@@ -267,14 +294,18 @@ impl Volumes {
                     shadow.update(Pass::Last, &|| pause.as_ref().map_or(Ok(()), Pause::check))?;
                 }
                 pause.map_or(Ok(()), Pause::end).map(|()| shadows)
-            })
+            };
+            blocking(move || Ok(copy()))
         };
         let names = Vec::from_iter(job.keys().cloned());
-        let mut shadows = match limit {
+        let copied = match limit {
             Some(_) => self.with_freezers(&names, writers, copy_rest).await??,
             None => copy_rest(Vec::new()).await?,
         };
-        blocking(move || shadows.iter_mut().map(Shadow::finish).collect()).await
+        blocking(
+            move || Ok(copied.and_then(|mut all| all.iter_mut().map(Shadow::finish).collect())),
+        )
+        .await
     }
 
     fn copy_live(&self, job: &BackupJob) -> io::Result<Vec<Shadow>> {
@@ -285,8 +316,13 @@ impl Volumes {
                 .then_some(())
                 .ok_or_else(|| io::Error::other("it was cancelled"))
         };
-        self.make_room(job.keys().map(|name| disk::size(&self.data(name))).sum())?;
-        let new = |name: &String| Shadow::new(self, &self.checked_data(name)?);
+        let size =
+            |name: &String| disk::size(&self.claimed_path(name).unwrap_or_else(|| self.data(name)));
+        self.make_room(job.keys().map(size).sum())?;
+        let new = |name: &String| match self.claimed_path(name) {
+            Some(path) => (self.check_path(&path)).and_then(|()| Shadow::of_path(self, &path)),
+            None => Shadow::new(self, &self.checked_data(name)?),
+        };
         let mut shadows = job.keys().map(new).collect::<io::Result<Vec<_>>>()?;
         // The second pass copies what has changed during the long first one.
         for _ in 0..2 {

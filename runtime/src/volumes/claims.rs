@@ -225,6 +225,13 @@ impl Volumes {
             let has_left = state.claims.is_previous_home(&claim);
             return Ok(has_left.then_some((claim, CopyState::SetAside)));
         }
+        if let Some(path) = &claim.path {
+            let found = self.inspect_path(
+                path.source.as_ref(),
+                state.claims.sizes.get(&claim.copy).copied(),
+            );
+            return Ok(Some((claim, found)));
+        }
         if claim.state == ClaimState::Confirmed {
             self.arrive(state, &claim)?;
         }

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use wsw_api::id::JobId;
@@ -18,6 +18,7 @@ use wsw_api::mount::volume_name;
 use wsw_api::problem::Warning;
 use wsw_api::time::Time;
 use wsw_api::volume::{CopyId, DAMAGED, OwnCopy};
+pub(super) use wsw_archive::space::used_by as size;
 use wsw_archive::{files, untrusted};
 
 /// Directory of the volume's files, which tasks mount.
@@ -41,8 +42,6 @@ const MAX_OLD_NAME: usize = 210;
 const MAX_META: u64 = 2 << 20;
 /// Mode of a volume's top directory, as with Docker: readable by all who can reach it.
 const DATA_MODE: u32 = 0o755;
-/// Directories counted for a volume's size. In a larger volume, the size is a minimum.
-const MAX_WALK: usize = 1_000_000;
 
 /// Metadata of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -408,26 +407,6 @@ pub(super) fn rename_removed(directory: &Path, name: &str) -> io::Result<PathBuf
     fs::rename(directory.join(name), &gone)?;
     files::sync_directory(directory)?;
     Ok(gone)
-}
-
-/// Disk space of a volume's files. Files that are removed meanwhile are ignored.
-pub(super) fn size(data: &Path) -> u64 {
-    let (mut bytes, mut directories, mut seen) = (0, vec![data.to_owned()], 0);
-    while let Some(directory) = directories.pop() {
-        seen += 1;
-        if seen > MAX_WALK {
-            break;
-        }
-        for entry in fs::read_dir(&directory).into_iter().flatten().flatten() {
-            let Ok(meta) = entry.metadata() else { continue };
-            if meta.is_dir() {
-                directories.push(entry.path());
-            } else {
-                bytes += meta.blocks() * 512;
-            }
-        }
-    }
-    bytes
 }
 
 #[cfg(test)]

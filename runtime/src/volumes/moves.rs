@@ -271,6 +271,17 @@ impl Volumes {
         }
     }
 
+    /// Returns the images of the tasks that would follow a volume to this node.
+    pub fn awaited_images(&self) -> Vec<String> {
+        let state = self.lock();
+        state
+            .images
+            .values()
+            .flatten()
+            .map(|it| it.name.clone())
+            .collect()
+    }
+
     /// Images of the tasks that will follow a volume to this node.
     pub(crate) fn images(&self, name: &str) -> Vec<WantedImage> {
         self.lock().images.get(name).cloned().unwrap_or_default()

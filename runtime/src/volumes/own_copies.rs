@@ -14,15 +14,12 @@ use wsw_api::runtime::{Error, Result};
 use wsw_api::time::{Nanos, SECOND};
 use wsw_api::volume::{CopyId, OwnCopy};
 use wsw_archive::files;
+use wsw_archive::space::Space;
 
 /// Time for which a copy that is set aside is kept, unless its space is needed.
 const OLD_COPY_KEPT: Nanos = 24 * 3_600 * SECOND;
 /// Time for which the leader's word about superseded copies counts: three surveys.
 const VERDICT_VALID: Duration = Duration::from_secs(15);
-/// Space that is left to tasks: this fraction of the disk, within these limits.
-const RESERVE_FRACTION: u64 = 20;
-const MIN_RESERVE: u64 = 8 << 20;
-const MAX_RESERVE: u64 = 1 << 30;
 /// Bytes of a stream of changes between two checks of the space. They can make a thousand small files.
 const CHECK_BYTES: usize = 64 << 10;
 /// Interval of the checks while another program writes.
@@ -70,12 +67,7 @@ impl Volumes {
 
     /// Free bytes of the disk, and its reserve.
     fn space(&self) -> io::Result<(u64, u64)> {
-        let disk = rustix::fs::statvfs(&*self.directory)?;
-        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-        let reserve = (bytes(disk.f_blocks) / RESERVE_FRACTION).clamp(MIN_RESERVE, MAX_RESERVE);
-        // Some file systems report no size.
-        let free = (disk.f_blocks > 0).then(|| bytes(disk.f_bavail));
-        Ok((free.unwrap_or(u64::MAX), reserve))
+        Space::of(&self.directory).map(|space| (space.free, space.reserve()))
     }
 
     fn lacks(&self, bytes: u64) -> io::Result<u64> {

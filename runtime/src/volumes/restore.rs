@@ -52,6 +52,11 @@ impl Volumes {
             this.report_move(&moving, MoveProgress::Copied);
             while !this.await_last_phase(&moving)? {}
             this.await_unmount(&moving)?;
+            if let Some(path) = this.claimed_path(&moving.name) {
+                this.restore_path(incoming.path(), &path)?;
+                this.report_move(&moving, MoveProgress::Transferred);
+                return Ok(());
+            }
             let old = disk::read(&this.directory, &moving.name);
             let meta = Meta {
                 created: crate::clock::now(),

@@ -5,6 +5,7 @@
 
 use super::Volumes;
 use super::disk::{self, Incomplete};
+use super::paths::Opened;
 use std::io::{self, BufReader, BufWriter, PipeWriter};
 use std::path::Path;
 use std::sync::mpsc;
@@ -17,6 +18,8 @@ pub(super) struct Shadow {
     changes: BufWriter<PipeWriter>,
     synced: mpsc::Receiver<()>,
     receiver: Option<JoinHandle<io::Result<Incomplete>>>,
+    /// Held for the sender, if the source is a path.
+    source: Option<Opened>,
 }
 
 impl Shadow {
@@ -35,12 +38,21 @@ impl Shadow {
             sender: Sender::new(data, directory)?,
             changes: BufWriter::new(output),
             synced,
+            source: None,
             receiver: Some(
                 std::thread::Builder::new()
                     .name("wsw-shadow".into())
                     .spawn(receive)?,
             ),
         })
+    }
+
+    /// The same for the directory that a claim stands for.
+    pub(super) fn of_path(volumes: &Volumes, path: &Path) -> io::Result<Self> {
+        let source = Opened::new(path, false)?;
+        let mut shadow = Self::new(volumes, &source.path())?;
+        shadow.source.replace(source);
+        Ok(shadow)
     }
 
     /// Copies the changes since the last pass; an error of `check` ends it. The last pass returns as soon

@@ -132,7 +132,11 @@ impl Volumes {
             all
         };
         for claim in (claims.iter()).filter(|claim| claim.state == ClaimState::Confirmed) {
-            let bytes = disk::size(&self.data(&claim.name));
+            let bytes = disk::size(
+                &self
+                    .claimed_path(&claim.name)
+                    .unwrap_or_else(|| self.data(&claim.name)),
+            );
             let is_close = |known: u64| known.abs_diff(bytes) <= known / SIZE_FRACTION;
             if !claim.bytes.is_some_and(is_close) {
                 self.lock().claims.sizes.insert(claim.copy, bytes);

@@ -6,6 +6,8 @@
 use super::Volumes;
 use super::pause::{Freezer, Hold};
 use async_trait::async_trait;
+use std::collections::BTreeSet;
+use std::path::Path;
 use std::time::{Duration, Instant};
 use wsw_api::TaskId;
 use wsw_api::volume::HookTasks;
@@ -26,6 +28,10 @@ pub trait Writers: Send + Sync {
         allowed: Option<&[HookTasks]>,
         command: &str,
     ) -> Result<(), String>;
+    /// Returns the running containers that write to a path of the node.
+    fn of_path(&self, _path: &Path) -> Vec<TaskId> {
+        Vec::new()
+    }
     /// Returns a container once it is started.
     async fn started(&self, task: TaskId) -> Option<Box<dyn Writer>>;
 }
@@ -88,13 +94,15 @@ impl Volumes {
         names: &[String],
         writers: &dyn Writers,
     ) -> Option<Vec<Box<dyn Writer>>> {
-        let tasks = {
+        let mut tasks = {
             let mut state = self.lock();
             state.paused = names.to_vec();
             state.running_users(names)
         };
+        let paths = names.iter().filter_map(|name| self.claimed_path(name));
+        tasks.extend(paths.flat_map(|path| writers.of_path(&path)));
         let mut users = Vec::new();
-        for task in tasks {
+        for task in BTreeSet::from_iter(tasks) {
             users.push(writers.started(task).await?);
         }
         Some(users)

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Large enough for a node with a guest or two, and small enough to be filled quickly.
-const SIZE: &str = "size=48m";
+const MEBIBYTES: u64 = 48;
 
 /// tmpfs that is unmounted on drop.
 pub struct SmallDisk {
@@ -17,11 +17,17 @@ pub struct SmallDisk {
 impl SmallDisk {
     /// Mounts the file system.
     pub fn mount() -> Self {
+        Self::of(MEBIBYTES)
+    }
+
+    /// The same with another size.
+    pub fn of(mebibytes: u64) -> Self {
         let directory = tempfile::Builder::new()
             .prefix("w")
             .tempdir()
             .expect("there is a temporary directory");
-        let options = std::ffi::CString::new(SIZE).expect("no zero byte in it");
+        let options =
+            std::ffi::CString::new(format!("size={mebibytes}m")).expect("no zero byte in it");
         let flags = rustix::mount::MountFlags::empty();
         rustix::mount::mount(
             "tmpfs",
@@ -37,6 +43,14 @@ impl SmallDisk {
     /// Mount point.
     pub fn path(&self) -> &Path {
         self.directory.path()
+    }
+
+    /// Settings of a node whose data root is on this disk.
+    pub fn setup(&self) -> Setup {
+        Setup {
+            data_root: Some(self.path().join("d")),
+            ..Setup::default()
+        }
     }
 
     /// Fills the remaining space with a file. Removing it frees the space.

@@ -330,8 +330,17 @@ impl Node {
 
     /// Stops the daemon with SIGTERM and returns its exit code.
     pub fn terminate(&mut self) -> Option<i32> {
+        self.end_with(Signal::TERM)
+    }
+
+    /// Stops the daemon and its tasks, as a machine does that powers off.
+    pub fn shut_down(&mut self) {
+        assert_eq!(self.end_with(Signal::POWER), Some(0));
+    }
+
+    fn end_with(&mut self, signal: Signal) -> Option<i32> {
         let mut child = self.daemon.take().expect("the daemon runs");
-        kill(child.id() as i32, Signal::TERM);
+        kill(child.id() as i32, signal);
         let status = wait(&mut child, limit());
         if status.is_none() {
             let _ = child.kill();

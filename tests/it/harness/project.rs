@@ -60,6 +60,11 @@ impl Project {
     pub fn deploy(&self, node: &Node) -> Run {
         run(&mut self.command(node, "--yes"))
     }
+
+    /// The same, although data is left behind.
+    pub fn force(&self, node: &Node) -> Run {
+        run(&mut self.command(node, "--yes --force"))
+    }
 }
 
 impl Kind {

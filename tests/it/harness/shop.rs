@@ -255,7 +255,7 @@ fn request(server: &SocketAddr, path: &str) -> io::Result<String> {
 
 /// Runs statements as one transaction, in version 3 of PostgreSQL's protocol. Returns the last value,
 /// once the transaction is committed.
-fn sql(socket: &Path, query: &str) -> io::Result<String> {
+pub fn sql(socket: &Path, query: &str) -> io::Result<String> {
     let framed = |body: &[u8]| [&(body.len() as u32 + 4).to_be_bytes()[..], body].concat();
     let mut stream = UnixStream::connect(socket)?;
     stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;

@@ -143,3 +143,12 @@ impl Node {
         until_value("the claims", list, |list| list.trim() == expected);
     }
 }
+
+impl From<super::gateway::Kind> for Workload {
+    fn from(kind: super::gateway::Kind) -> Self {
+        match kind {
+            super::gateway::Kind::Container => Self::Container,
+            super::gateway::Kind::Wasm => Self::Wasm,
+        }
+    }
+}

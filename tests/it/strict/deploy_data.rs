@@ -276,7 +276,7 @@ fn removed_service_leaves_its_earlier_anonymous_volume() {
         "services: {{pg: {{{}}}}}",
         writing(Kind::Wasm, "b")
     ));
-    let renamed = project.deploy(node).ok();
+    let renamed = project.force(node).ok();
     assert!(renamed.contains(&format!("- volume {volume}")), "{renamed}");
     let users = || node.line(&format!("ps -aq -f volume={volume}")).ok();
     until_value("the removal of the old task", users, String::is_empty);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// Library that gives a process its own clock; `scripts/setup` installs it.
-fn faketime() -> PathBuf {
+pub fn faketime() -> PathBuf {
     let directories = std::fs::read_dir("/usr/lib")
         .expect("it exists")
         .flatten()

@@ -64,7 +64,7 @@ fn called_running(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn a_stopped_worker_is_replaced() {
+fn a_worker_is_replaced_after_a_shutdown_and_not_after_a_stop() {
     let mut cluster = Cluster::of(1);
     cluster.load_everywhere("tick", &guest("tick"));
     let (manager, worker) = (cluster.manager.id(), cluster.workers[0].id());
@@ -84,7 +84,7 @@ fn a_stopped_worker_is_replaced() {
     cluster.manager.line(&probe).ok();
     cluster.manager.line("service rm probe").ok();
     // The node's tasks stop counting as running when it signs off, although they continue.
-    let counted = |wanted: &str| {
+    let counted = |cluster: &Cluster, wanted: &str| {
         until(&format!("{wanted} replicas"), || {
             let message = cluster
                 .manager
@@ -97,16 +97,22 @@ fn a_stopped_worker_is_replaced() {
             }
         });
     };
-    counted("4/4");
+    counted(&cluster, "4/4");
+    cluster.workers[0].terminate();
+    cluster.wait_state(&worker, "down");
+    counted(&cluster, "2/4");
+    cluster.workers[0].restart();
+    counted(&cluster, "4/4");
+    assert_eq!(cluster.placed("ticking"), placed);
+
     let before = Instant::now();
-    kill(cluster.workers[0].pid(), Signal::INT);
-    counted("2/4");
+    cluster.workers[0].shut_down();
     let after = cluster.wait_placed("ticking", &[(&manager, 4)]);
     eprintln!(
-        "four tasks run {:.1} s after a worker was stopped",
+        "four tasks run {:.1} s after a worker was shut down",
         before.elapsed().as_secs_f64()
     );
-    counted("4/4");
+    counted(&cluster, "4/4");
     assert!(after[&manager].is_superset(&placed[&manager]));
 }
 

@@ -5,6 +5,7 @@
 //! Invariant: a seed decides the commands, whatever their results are.
 
 mod commands;
+mod crossings;
 mod long;
 mod operator;
 mod usage;
@@ -42,6 +43,8 @@ fn type_commands(operator: &mut Operator, dice: &mut Mutator, length: u64) {
         fault(operator);
         command(operator);
         operator.look();
+        let (_, crossing) = choose(crossings::CROSSINGS, &mut operator.dice);
+        crossing(operator);
         if done % REPAIR_INTERVAL == 0 || done == length {
             operator.compare_problems();
             operator.repair();

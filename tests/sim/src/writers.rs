@@ -1,9 +1,8 @@
 //! Tasks that write to one copy of a volume at the same time.
 //!
 //! Owns: what users have asked for.
-//! Invariant: only replicas, services that a user has put on one volume, and the two tasks of a slot
-//! with `start-first` write side by side. Except for the last, none is told to start after another was
-//! told to stop.
+//! Invariant: only replicas, and services that a user has put on one volume, write side by side. None is
+//! told to start after another was told to stop.
 
 use crate::checks::Checks;
 use parking_lot::Mutex;
@@ -12,7 +11,7 @@ use std::fmt;
 use tokio::time::Instant;
 use wsw_api::id::ServiceId;
 use wsw_api::object::Template;
-use wsw_api::spec::{ServiceSpec, UpdateOrder};
+use wsw_api::spec::ServiceSpec;
 
 /// Part of the report about two services that no user has put on one volume.
 pub const UNASKED: &str = "which nobody asked for";
@@ -60,7 +59,6 @@ impl fmt::Display for Writer {
 pub struct Writers {
     /// Two services and their volume.
     side_by_side: Mutex<BTreeSet<[String; 3]>>,
-    starting_first: Mutex<BTreeSet<String>>,
 }
 
 impl Writers {
@@ -69,10 +67,6 @@ impl Writers {
         let mut mounted = Vec::new();
         for spec in specs {
             let name = &spec.annotations.name;
-            let mut settings = spec.update.iter().chain(&spec.rollback);
-            if settings.any(|it| it.order == UpdateOrder::StartFirst) {
-                self.starting_first.lock().insert(name.clone());
-            }
             mounted.extend((spec.task.container.mounts.iter()).map(|it| (name, &it.source)));
         }
         for (one, volume) in &mounted {
@@ -92,7 +86,6 @@ impl Writers {
                 false => self.side_by_side.lock().contains(&pair),
             };
             let why = match old.told_to_stop {
-                _ if is_same_slot && self.starting_first.lock().contains(&new.name) => continue,
                 Some(at) if !is_asked || at < new.told_to_run => STOPPING,
                 None if !is_asked => UNASKED,
                 _ => continue,

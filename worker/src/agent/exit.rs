@@ -95,6 +95,9 @@ impl AgentLoop {
         self.agent.ingress.set(ports::Table::default());
         self.agent.gateway.retire().await;
         let tasks = &mut self.agent.tasks;
+        let limit = tasks.longest_grace().saturating_add(LEAVE_TIMEOUT);
+        // The rest is killed.
+        let _ = tokio::time::timeout(limit, tasks.stop_writers()).await;
         tasks.kill_all();
         if tokio::time::timeout(LEAVE_TIMEOUT, tasks.drivers_done())
             .await

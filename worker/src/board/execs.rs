@@ -131,6 +131,19 @@ impl Execs {
         }
     }
 
+    /// Waits for the exit code of a command that has been started. None if there is no such command.
+    pub async fn exited(&self, id: &str) -> Option<u32> {
+        loop {
+            let changed = self.changed.notified();
+            match &self.lock().rows.get(id)?.state {
+                State::Exited { code, .. } => return Some(*code),
+                State::Running(_) => {}
+                State::Created | State::Starting => return None,
+            }
+            changed.await;
+        }
+    }
+
     /// Returns a command that runs.
     pub fn running(&self, id: &str) -> Option<Arc<dyn Exec>> {
         match &self.lock().rows.get(id)?.state {

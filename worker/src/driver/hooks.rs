@@ -2,12 +2,12 @@
 //!
 //! Invariants: a task counts as running only after its hooks have succeeded, which may take any time. Those
 //! before a stop get one grace period, and cannot prevent the stop. A hook that the node could not start says
-//! nothing about the task, so it is tried again.
+//! nothing about the task, so it is tried again. One after the start runs once, also if the daemon restarts.
 
 use super::{Run, changed, waits};
 use crate::board::Board;
-use crate::health;
 use crate::step::Event;
+use crate::{execs, health};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
@@ -24,12 +24,21 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs a command as soon as the node can, and returns its exit code and output. Until then, the status of a
 /// starting task says why it waits.
-async fn run_one(board: &Arc<Board>, task: TaskId, command: &Command) -> (i32, String) {
+async fn run_one(board: &Arc<Board>, task: TaskId, id: &str, command: &Command) -> (i32, String) {
+    if let Some(code) = board.execs.exited(id).await {
+        let output = "it was begun before the daemon restarted".to_owned();
+        return (code.cast_signed(), output);
+    }
+
     // The board ignores this for a task that has been running.
     let report = |why| board.post(task, waits(TaskState::Starting, why));
     let mut has_waited = false;
     loop {
-        match health::run(board, task, command.clone(), Duration::MAX).await {
+        let attempt = async {
+            let id = execs::create_as(board, id.to_owned(), task, command.clone())?;
+            health::run(board, &id, Duration::MAX).await
+        };
+        match attempt.await {
             Err(error) if error.is_retryable() => {
                 if !std::mem::replace(&mut has_waited, true) {
                     report(format!("its hook cannot run yet: {error}"));
@@ -46,10 +55,15 @@ async fn run_one(board: &Arc<Board>, task: TaskId, command: &Command) -> (i32, S
     }
 }
 
-/// Runs the commands one after the other, until one fails.
-async fn run(board: Arc<Board>, task: TaskId, commands: Vec<Command>) -> Result<(), String> {
+/// Runs the commands one after the other, until one fails. `id_of` names a command by its number.
+async fn run(
+    board: Arc<Board>,
+    task: TaskId,
+    commands: Vec<Command>,
+    id_of: fn(TaskId, u32) -> String,
+) -> Result<(), String> {
     for (number, command) in (1..).zip(commands) {
-        let (code, output) = run_one(&board, task, &command).await;
+        let (code, output) = run_one(&board, task, &id_of(task, number), &command).await;
         if code != 0 {
             let last = output.trim_end().lines().last().unwrap_or_default();
             return Err(format!(
@@ -73,7 +87,11 @@ impl Run {
             return self.start_health_check();
         }
         self.facts.health = State::Starting;
-        let hooks = run(Arc::clone(&self.driver.board), self.driver.task, commands);
+        let (board, task) = (Arc::clone(&self.driver.board), self.driver.task);
+        let hooks = async move {
+            board.execs.adopted().await;
+            run(board, task, commands, execs::once).await
+        };
         self.hooks = Some(AbortOnDropHandle::new(tokio::spawn(hooks)));
     }
 
@@ -95,7 +113,8 @@ impl Run {
     /// Runs the hooks before a stop. Returns false when the task has to be killed meanwhile.
     pub(super) async fn before_stop(&mut self) -> bool {
         let (task, commands) = (self.driver.task, self.commands(PRE_STOP));
-        let hooks = run(Arc::clone(&self.driver.board), task, commands);
+        let anew = |task, _| wsw_api::exec::id(rand::random(), task);
+        let hooks = run(Arc::clone(&self.driver.board), task, commands, anew);
         let mut hooks = Box::pin(tokio::time::timeout(self.driver.grace, hooks));
         let result = loop {
             tokio::select! {

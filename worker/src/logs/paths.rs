@@ -51,6 +51,25 @@ pub fn directories(directory: &Path) -> Vec<PathBuf> {
     all
 }
 
+/// Returns the parts of the tasks' logs that nobody writes to any more, the oldest first.
+pub fn old_parts(directory: &Path) -> Vec<PathBuf> {
+    let entries = directories(directory)
+        .into_iter()
+        .flat_map(std::fs::read_dir)
+        .flatten()
+        .flatten();
+    let is_old = |name: &OsStr| {
+        let part = name.to_str().and_then(|it| it.split_once(".log."));
+        part.is_some_and(|(_, number)| number.parse::<u32>().is_ok()) && !is_of_audit(name)
+    };
+    let old = entries.filter(|it| is_old(&it.file_name()));
+    let mut dated = Vec::from_iter(
+        old.filter_map(|it| Some((it.metadata().ok()?.modified().ok()?, it.path()))),
+    );
+    dated.sort();
+    dated.into_iter().map(|(_, path)| path).collect()
+}
+
 /// Returns the directory that contains a file with one of these names; none if there is no such file
 /// yet.
 pub fn find(directory: &Path, names: &[&OsStr]) -> Option<PathBuf> {

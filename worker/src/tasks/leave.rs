@@ -7,6 +7,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
+use wsw_api::spec::{Mount, MountKind};
 use wsw_api::{DesiredState, TaskId};
 
 impl Tasks {
@@ -21,6 +22,28 @@ impl Tasks {
         }
     }
 
+    /// Gives the tasks that write to a volume or a path their grace period.
+    pub async fn stop_writers(&mut self) {
+        let mut writers = Vec::new();
+        for (id, target) in &self.targets {
+            let template = (self.set.tasks.get(id)).and_then(|it| self.set.template(&it.task));
+            let Some(container) = template.map(|it| &it.spec.container) else {
+                continue;
+            };
+            let writes = |it: &Mount| !it.read_only && it.kind != MountKind::Tmpfs;
+            if container.mounts.iter().any(writes) {
+                self.board.set_wanted(*id, false);
+                target.send_modify(|it| it.desired = it.desired.max(DesiredState::Shutdown));
+                writers.push(*id);
+            }
+        }
+        for id in writers {
+            while self.is_live(id) {
+                self.board.changed.notified().await;
+            }
+        }
+    }
+
     /// Asks all tasks to stop, and returns the longest grace period. Their assignments stay as they are.
     pub fn stop_all(&mut self) -> Duration {
         self.leaving = true;
@@ -30,6 +53,10 @@ impl Tasks {
             target
                 .send_modify(|target| target.desired = target.desired.max(DesiredState::Shutdown));
         }
+        self.longest_grace()
+    }
+
+    pub fn longest_grace(&self) -> Duration {
         let graces = self
             .set
             .templates

@@ -167,6 +167,15 @@ impl Tasks {
 
     fn resume(&mut self, entry: &TaskEntry, known: &TaskStatus, adopted: AdoptedTask) {
         let template = self.set.template(&entry.task);
+        let has_paths = |it: &Template| {
+            let mut mounts = it.spec.container.mounts.iter();
+            mounts.any(|it| it.kind == wsw_api::spec::MountKind::Bind && !it.read_only)
+        };
+        if let Some(template) = template.filter(|it| has_paths(it))
+            && matches!(adopted.state, AdoptedState::Running(_))
+        {
+            (self.executor).note_adopted(self.request(&entry.task, template));
+        }
         let has_hooks =
             template.is_some_and(|it| it.spec.container.labels.contains_key(POST_START));
         let state = match adopted.state {
@@ -194,6 +203,8 @@ impl Tasks {
             // `wait` returns immediately.
             AdoptedState::Exited(_) => TaskState::Running,
         };
+        // The driver asks for the hooks that have run.
+        let _adopting = self.board.execs.begin_adoption();
         self.start_driver(&entry.task, Some(adopted.controller), state);
         execs::adopt(&self.board, adopted.task);
     }

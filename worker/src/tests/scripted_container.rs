@@ -65,6 +65,8 @@ impl Exec for RunningExec {
     async fn wait(&self) -> u32 {
         std::future::pending().await
     }
+    async fn remove(&self) {}
+
     async fn finish(&self) {}
     async fn resize(&self, _: Size) -> Result<()> {
         unused()

@@ -38,7 +38,7 @@ impl Translation<'_> {
             given.push(json!({"type": "bind", "source": API_SOCKET, "target": API_SOCKET}));
         }
         let field = format!("{}.volumes", service.field);
-        let mut all = Vec::new();
+        let (mut all, mut saved) = (Vec::new(), Vec::new());
         for mount in &given {
             let text = |key: &str| mount[key].as_str().unwrap_or_default();
             let (source, target) = (Path::new(text("source")), text("target"));
@@ -63,7 +63,10 @@ impl Translation<'_> {
                         all.extend(made.into_iter().filter(is_free));
                         continue;
                     }
-                    None => self.pin(service),
+                    None => {
+                        self.pin(service);
+                        saved.extend((mount["read_only"] != true).then_some(target));
+                    }
                 }
             } else if self.node.is_none()
                 && mount["type"] == "bind"
@@ -95,6 +98,12 @@ impl Translation<'_> {
             all.push(moved.finish()?);
         }
         service.to["volumes"] = all.into();
+        if !saved.is_empty() {
+            service.default(
+                &format!("deploy/labels/{}", wsw_api::labels::BACKUP_PATHS),
+                saved.join(","),
+            );
+        }
         Ok(())
     }
 

@@ -119,7 +119,9 @@ impl Asks<'_> {
             | Id::ALERT
             | Id::SCOPE
             | Id::MOVE
+            | Id::WRITERS
             | Id::BACKUP
+            | Id::BACKUP_PATHS
             | Id::BACKUP_ZONE
             | Id::BACKUP_KEEP
             | Id::BACKUP_BEFORE
@@ -143,7 +145,7 @@ impl Asks<'_> {
             | Id::GROUP
             | Id::PROXY_PROTOCOL => {}
             // Nothing reads these from a service.
-            Id::GATEWAY | Id::BACKUP_CHECK | Id::NETWORK_PREFIX => {}
+            Id::GATEWAY | Id::BACKUP_CHECK | Id::COPY_ALLOW | Id::NETWORK_PREFIX => {}
         }
     }
 

@@ -104,6 +104,7 @@ pub fn check(spec: &ClusterSpec) -> Result<()> {
     }
     wsw_api::volume::settings::check(&spec.annotations.labels)?;
     wsw_api::offline::check(&spec.annotations.labels)?;
+    wsw_api::outside::check(&spec.annotations.labels)?;
     spec.address_pool.as_deref().map_or(Ok(()), check_pool)
 }
 

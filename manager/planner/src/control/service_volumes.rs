@@ -13,7 +13,7 @@ use wsw_api::labels::{
     self, BACKUP, BACKUP_SECRET, BACKUP_TO, FAILOVER, SCOPE, STANDBY, STANDBY_APART, STANDBY_PAUSE,
 };
 use wsw_api::payload::{Payload, PayloadKind};
-use wsw_api::spec::{ClusterSpec, Mount, MountKind, ServiceMode, ServiceSpec, UpdateOrder};
+use wsw_api::spec::{ClusterSpec, Mount, MountKind, ServiceMode, ServiceSpec};
 use wsw_api::volume::data::Data;
 use wsw_api::volume::settings::{self, BackupSettings, StandbySettings};
 
@@ -260,7 +260,6 @@ fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
     let ServiceMode::Replicated { replicas } = spec.mode else {
         return Vec::new();
     };
-    let starts_first = spec.update.unwrap_or_default().order == UpdateOrder::StartFirst;
     let bound = Volume::all(spec).filter(|it| it.mount.is_some() && it.claimable_name(1).is_some());
     let warning = |volume: Volume<'_>| {
         let (name, has_asked) = (volume.name, settings::has_one_home(volume.places()));
@@ -272,9 +271,6 @@ fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
             )),
             Some(claim) if !claim.binds() && is_own => Some(format!(
                 "volume {name} has no home, so a task on another node finds other data; choose one with `wsw volume claim`"
-            )),
-            _ if starts_first && is_own => Some(format!(
-                "with the update order start-first, the old and the new task write to volume {name} at the same time"
             )),
             _ => None,
         }

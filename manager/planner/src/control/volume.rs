@@ -72,6 +72,12 @@ pub(super) fn claim(
 ) -> Result<Decision> {
     let state = ClaimState::Unconfirmed;
     let old = find_or_make(view, name, node, state, mint)?;
+    if let Some(path) = &old.path {
+        return Err(Error::conflict(format!(
+            "volume {name} stands for the path {}; create that directory on its node, or restore it",
+            path.source
+        )));
+    }
     // The claim would begin with an empty or older volume, and end the standby that has the only current copy.
     let is_current = |(holder, stray): (NodeId, &StrayCopy)| {
         holder == node && stray.kinship(Some(&old)) >= Kinship::Same
@@ -93,7 +99,7 @@ pub(super) fn claim(
     let mut claim = VolumeClaim::new(old.name, old.copy.volume, node, state);
     let known = view.volume_claim(name).map(|known| known.copy);
     claim.copy = crate::strays::chosen(view, name, node, known).unwrap_or(claim.copy);
-    claim.backups = old.backups;
+    (claim.backups, claim.restored_over) = (old.backups, old.restored_over);
     claim.backups.abort("the volume has another home");
     claim.replication = old.replication;
     claim.replication.restart(None);

@@ -11,7 +11,9 @@ use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::{PayloadId, ServiceId};
+use wsw_api::log;
 use wsw_api::object::Template;
+use wsw_api::outside::Outside;
 use wsw_api::payload::{AssignedPayload, Payload};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::task::Task;
@@ -46,7 +48,7 @@ impl Dependencies {
             sent.payloads = referenced(template);
             let bytes = crate::encoding::size(&**template);
             let frame = frames.for_dependency(bytes);
-            frame.templates.push(template.clone());
+            frame.templates.push(dispatched(view, template));
         }
         if !task.is_runnable() {
             return;
@@ -113,4 +115,15 @@ fn assigned(payload: &Payload) -> Arc<AssignedPayload> {
         data: payload.spec.data.clone(),
         templated: payload.spec.templated,
     })
+}
+
+/// Returns a template as nodes get it. The tasks of a copy keep their logs to themselves.
+fn dispatched(view: &Store, template: &Arc<Template>) -> Arc<Template> {
+    let mut shown = template.clone();
+    let has_receiver =
+        || log::driver(template.spec.log_driver.as_ref()).is_ok_and(|it| it.receiver.is_some());
+    if !view.allows(Outside::Logs) && has_receiver() {
+        Arc::make_mut(&mut Arc::make_mut(&mut shown).spec).log_driver = None;
+    }
+    shown
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use wsw_api::gateway::certificate::{Certificate, Failure, INTERNAL, Issued};
 use wsw_api::gateway::route::Tls;
 use wsw_api::gateway::settings::Acme;
+use wsw_api::outside::Outside;
 use wsw_api::time::{HOUR, MINUTE, Nanos, SECOND, Time};
 
 /// Pauses after the first refusals of a host; the last one repeats. The second attempt follows soon,
@@ -107,6 +108,7 @@ pub fn agenda(
     view: &Store,
     hosts: &BTreeMap<String, Tls>,
     acme: &Acme,
+    now: Time,
 ) -> Vec<(Time, String, Work)> {
     let issued = |name: &str| view.certificate(name).and_then(|it| it.issued.as_ref());
     let mut wanted = BTreeMap::new();
@@ -137,11 +139,31 @@ pub fn agenda(
         agenda.push((at, own.host.clone(), work));
     }
     for (name, issuer) in wanted {
-        let (at, work) = next(view.certificate(&name).map(|it| &**it), issuer);
-        agenda.push((at, name, work));
+        let stored = view.certificate(&name).map(|it| &**it);
+        let (at, work) = next(stored, issuer);
+        let is_misdated = stored.is_some_and(|it| is_of_later_clock(view, it, now));
+        match is_misdated {
+            true => agenda.push((Time(0), name, Work::Issue(issuer.to_owned()))),
+            false => agenda.push((at, name, work)),
+        }
     }
+    let is_inside = |work: &Work| *work == Work::Remove || *work == Work::Issue(INTERNAL.into());
+    agenda.retain(|(.., work)| view.allows(Outside::Certificates) || is_inside(work));
     agenda.sort_by_key(|(at, ..)| *at);
     agenda
+}
+
+/// True if a certificate or its next attempt has a date from a clock that was ahead. A clock from before the
+/// swarm began is the wrong one itself.
+fn is_of_later_clock(view: &Store, own: &Certificate, now: Time) -> bool {
+    let is_early = |it: &Issued| it.issuer == INTERNAL && it.not_before > now;
+    let is_sane = view.cluster().is_some_and(|it| it.meta.created_at <= now);
+    let retry = own.failure.as_ref().map(|it| it.retry_at);
+    is_sane
+        && retry.map_or_else(
+            || own.issued.as_ref().is_some_and(is_early),
+            |at| at > now.after(2 * LIMITED_PAUSES.1),
+        )
 }
 
 /// Records an attempt to remove the record with this value.

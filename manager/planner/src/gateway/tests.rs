@@ -150,7 +150,7 @@ fn a_certificate_is_ordered_renewed_and_kept_until_it_expires() {
         let routing = Routing::of(&world.store);
         let (wanted, mut acme) = (routing.certificates(), routing.settings.acme);
         acme.directory = directory.into();
-        let all = agenda(&world.store, &wanted, &acme).into_iter();
+        let all = agenda(&world.store, &wanted, &acme, world.now).into_iter();
         all.map(|(at, _, work)| (at, work)).collect::<Vec<_>>()
     };
     let (now, order) = (world.now, Work::Issue(DIRECTORY.into()));
@@ -209,7 +209,7 @@ fn a_host_keeps_its_certificate_until_its_domain_has_one() {
         world.write(Write::PutCertificate(Box::new(own))).unwrap();
         let routing = Routing::of(&world.store);
         let acme = &routing.settings.acme;
-        let mut all = agenda(&world.store, &routing.certificates(), acme);
+        let mut all = agenda(&world.store, &routing.certificates(), acme, world.now);
         all.retain(|(.., work)| *work != Work::Remove);
         assert_eq!(Vec::from_iter(all.iter().map(|(_, name, _)| name)), ordered);
         let served = Stored::of(&world.store, "old.a.org", &Tls::Auto, acme).issued;

@@ -125,9 +125,11 @@ fn a_job_fails_if_the_leader_cannot_add_its_key() {
 fn a_manager_gets_the_password_only_in_a_swarm_without_workers() {
     let mut world = saved();
     let count = world.store.nodes().count() as u64;
-    for node in 1..=count {
-        world.set_node(node, |node| node.spec.role = NodeRole::Manager);
+    for node in 2..=count {
+        let (id, force) = (node_id(node), true);
+        world.write(Write::RemoveNode { id, force }).unwrap();
     }
+    world.set_node(1, |node| node.spec.role = NodeRole::Manager);
     back_up(&mut world, "keys");
     assert_eq!(sent(&world, 1), (true, Some("word".into())));
     world.set_node(1, |node| node.spec.role = NodeRole::Worker);

@@ -23,6 +23,8 @@ use wsw_api::volume::{Backup, Backups, ClaimState, Failure, Repository, VolumeCl
 
 /// Pause before a scheduled backup is tried again.
 pub(super) const RETRY_DELAY: Nanos = 600 * SECOND;
+/// Limit of a pause that no label limits: time to copy some ten gigabytes.
+const LONGEST_PAUSE: Nanos = 128 * SECOND;
 /// A backup is overdue this long after its time, or when the next one is due.
 const GRACE: Nanos = 6 * 3_600 * SECOND;
 
@@ -68,11 +70,13 @@ fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
 }
 
 pub(super) fn backup(
+    view: &Store,
     id: JobId,
     at: Time,
     repository: Repository,
     settings: &BackupSettings<'_>,
 ) -> Backup {
+    let may_grow = settings.may_pause_longer && view.knows(Feature::SafeBackups);
     Backup {
         id,
         at,
@@ -83,6 +87,7 @@ pub(super) fn backup(
         sent: 0,
         owner: None,
         hooks: Vec::new(),
+        longest_pause: if may_grow { LONGEST_PAUSE } else { 0 },
     }
 }
 
@@ -100,7 +105,11 @@ fn begin(view: &Store, volume: &Configured<'_>, id: JobId, at: Time) -> Result<B
     let repository = volume.repository(view)?;
     backups::secret(view, &repository)?;
     backups::check_writable(view, &volume.claim.name, &repository)?;
-    let backup = backup_hooks::add(view, volume, backup(id, at, repository, &volume.settings))?;
+    let backup = backup_hooks::add(
+        view,
+        volume,
+        backup(view, id, at, repository, &volume.settings),
+    )?;
     Ok(owned(view, volume.claim, backup))
 }
 
@@ -123,7 +132,7 @@ pub(crate) fn request(
         backups::unscheduled(view, claim),
     );
     let volume = own.unwrap_or(&unscheduled);
-    let single = backup(id, at, repository.clone(), &volume.settings);
+    let single = backup(view, id, at, repository.clone(), &volume.settings);
     let single = backup_hooks::add(view, volume, single)?;
     let start = |claim, backup| {
         put(claim, |claim| {
@@ -208,7 +217,7 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
     }
     let changes = tasks.into_values().map(|(_, changes)| changes);
     changes
-        .chain(super::swarm_backups::change(view, wall, mint).map(|it| vec![it]))
+        .chain(super::swarm_backups::change(view, wall, dirty.all, mint).map(|it| vec![it]))
         .filter(|changes| !changes.is_empty())
         .map(piece)
         .collect()

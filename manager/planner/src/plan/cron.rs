@@ -19,6 +19,7 @@ use std::sync::Arc;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::{Change, Guard};
 use wsw_api::object::{JobStatus, Service, UpdateState, UpdateStatus};
+use wsw_api::outside::Outside;
 use wsw_api::spec::ServiceMode;
 use wsw_api::task::{DesiredState, Task};
 use wsw_api::time::Time;
@@ -101,7 +102,7 @@ fn decide(view: &Store, service: &Arc<Service>, now: Time) -> Next {
         return Next::Waits;
     };
     if changed_at(view, service) > view.by_wall_clock(now) {
-        // The clock was set back. With a note of its time, the runs that it repeats take place again.
+        // The clock was set back. The schedule counts from a note of its time.
         return Next::Noted(SCHEDULED.to_owned());
     }
     let next = next_run(view, &schedule, service);
@@ -120,14 +121,33 @@ fn decide(view: &Store, service: &Arc<Service>, now: Time) -> Next {
 
 /// Cluster time of the first run after the last change of the service.
 fn next_run(view: &Store, schedule: &Schedule, service: &Service) -> Option<Time> {
-    let next = schedule.next_after(changed_at(view, service))?;
+    let next = next_by_wall_clock(view, schedule, service)?;
     let behind = view.wall_ahead().saturating_neg();
     Some(Time(next.0.saturating_add_signed(behind)))
 }
 
 /// Next run of a job with a schedule, as the leader's wall clock shows it.
 pub fn next_run_by_wall_clock(view: &Store, service: &Service) -> Option<Time> {
-    schedule(view, service)?.next_after(changed_at(view, service))
+    next_by_wall_clock(view, &schedule(view, service)?, service)
+}
+
+/// A clock that was set back does not repeat the last run. If it repeats the times of several, the job runs so often,
+/// or the clock was so far ahead, that waiting would be worse.
+fn next_by_wall_clock(view: &Store, schedule: &Schedule, service: &Service) -> Option<Time> {
+    if !view.allows(Outside::Schedules) {
+        return None;
+    }
+    let (last, wall) = (
+        service.job.unwrap_or_default().last_execution,
+        view.by_wall_clock(view.time()),
+    );
+    let next = schedule.next_after(changed_at(view, service))?;
+    let has_run =
+        next <= last && (last <= wall || schedule.next_after(next).is_none_or(|it| it > last));
+    match has_run {
+        true => schedule.next_after(last),
+        false => Some(next),
+    }
 }
 
 /// Wall clock time from which the schedule counts: that of the last change, as recorded then.

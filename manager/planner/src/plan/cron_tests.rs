@@ -106,8 +106,8 @@ fn schedules_follow_a_corrected_wall_clock() {
     advance(&mut world, FIRST);
     complete(&mut world, id);
     let minute = i64::try_from(MINUTE).unwrap();
-    // At 00:20 of cluster time the wall clock shows 00:24, then 00:15.
-    for (ahead, next) in [(4, 6), (-5, 5), (0, 10)] {
+    // At 00:20 of cluster time the wall clock shows 00:24, then 00:15. The run of 00:20 is not repeated.
+    for (ahead, next) in [(4, 6), (-5, 15), (0, 10)] {
         world.store.set_wall_ahead(ahead * minute);
         world.agenda.mark_all();
         world.settle();
@@ -149,7 +149,7 @@ fn clock_step_over_runs_is_made_up_once() {
 }
 
 #[test]
-fn run_of_a_wrong_clock_takes_place_again() {
+fn run_of_a_wrong_clock_is_not_repeated() {
     let mut world = World::new(1);
     let id = world.create(scheduled("0 3 * * *"));
     let (right, three) = (world.now, Time(180 * MINUTE));
@@ -159,8 +159,9 @@ fn run_of_a_wrong_clock_takes_place_again() {
     complete(&mut world, id);
     set_clock(&mut world, right);
     assert_eq!(run(&world, id), first);
-    assert_eq!(world.agenda.next_wake(), Some(three));
-    advance(&mut world, three);
+    let tomorrow = three.after(24 * 60 * MINUTE);
+    assert_eq!(world.agenda.next_wake(), Some(tomorrow));
+    advance(&mut world, tomorrow);
     assert_eq!(run(&world, id).iteration, first.iteration + 1);
 }
 

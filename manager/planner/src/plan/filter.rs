@@ -8,6 +8,7 @@ use super::nodes::{Row, Table, takes_tasks};
 use crate::Store;
 use crate::constraint::Constraint;
 use crate::store::is_container;
+use crate::store::places::FOUND_PATHS;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::ability::Ability;
@@ -18,9 +19,11 @@ use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::labels;
 use wsw_api::mount::{LOCAL_DRIVER, Mount};
 use wsw_api::object::{CONTAINERS_LABEL, Node, NodeState, Template};
+use wsw_api::outside::Outside;
 use wsw_api::spec::{
     Annotations, Availability, Platform, Protocol, PublishMode, Resources, ServiceSpec,
 };
+use wsw_api::volume::data::{self, Data};
 
 /// Filters in the order in which they are checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,9 +41,10 @@ pub(super) enum Filter {
     NodeNetworks,
     Options,
     Abilities,
+    Copy,
 }
 
-const ALL: [Filter; 13] = [
+const ALL: [Filter; 14] = [
     Filter::Ready,
     Filter::Resources,
     Filter::Plugin,
@@ -54,6 +58,7 @@ const ALL: [Filter; 13] = [
     Filter::NodeNetworks,
     Filter::Options,
     Filter::Abilities,
+    Filter::Copy,
 ];
 
 /// Number of nodes that each filter refuses.
@@ -76,6 +81,7 @@ impl Filter {
             Self::Platform => format!("unsupported platform on {counted}: {cause}"),
             Self::Abilities if nodes == 1 => format!("1 node lacks {cause}"),
             Self::Abilities => format!("{counted} lack what a task needs, such as {cause}"),
+            Self::Copy => cause.to_owned(),
             Self::HostPort => format!("host-mode port already in use on {counted}"),
             Self::MaxReplicas => "max replicas per node limit exceed".to_owned(),
             Self::Payloads => {
@@ -139,6 +145,8 @@ pub(super) struct Pipeline<'t> {
     /// Its stack has grants. Version 0.4.0 does not isolate its tasks, lets them reach the metadata service, and
     /// follows every link in the source of a bind mount.
     has_grants: bool,
+    /// What a task would share with the swarm of which this one is a copy.
+    forbidden: Option<Outside>,
 }
 
 impl<'t> Pipeline<'t> {
@@ -166,6 +174,7 @@ impl<'t> Pipeline<'t> {
             has_node_networks: networks.iter().any(|network| network.on_node.is_some()),
             options: template.spec.feature(),
             needs: demands::needs(view, template),
+            forbidden: forbidden(view, template),
             has_grants: view.knows(Feature::Owners)
                 && view.guarded_stack(&template.service).is_some(),
         }
@@ -182,6 +191,10 @@ impl<'t> Pipeline<'t> {
     pub(super) fn cause(&self, filter: Filter, node: &Node) -> String {
         match filter {
             Filter::Platform => self.no_containers(node).to_owned(),
+            Filter::Copy => format!(
+                "this swarm is a copy, and the task needs wsw swarm update --copy-allow {}",
+                self.forbidden.map_or("", Outside::word)
+            ),
             Filter::Abilities => self
                 .first_lack(node)
                 .map(|(ability, reason)| format!("{}: {reason}", ability.name()))
@@ -268,6 +281,7 @@ impl<'t> Pipeline<'t> {
                 format!("is {own}; the image is for {}", wanted.join(", "))
             }
             Filter::Abilities => format!("lacks {}", self.cause(filter, node)),
+            Filter::Copy => format!("takes none: {}", self.cause(filter, node)),
             Filter::HostPort => "has a task with the same host-mode port".into(),
             Filter::MaxReplicas => format!("has the maximum of {} replicas", self.max_replicas),
             Filter::Payloads
@@ -331,8 +345,25 @@ impl<'t> Pipeline<'t> {
             Filter::NodeNetworks => !self.has_node_networks || knows(Feature::NodeNetworks),
             Filter::Options => self.options.is_none_or(knows),
             Filter::Abilities => self.first_lack(row.node).is_none(),
+            Filter::Copy => self.forbidden.is_none(),
         }
     }
+}
+
+fn forbidden(view: &Store, template: &Template) -> Option<Outside> {
+    let is_outside = |data: &Data| match data {
+        Data::Path(_) => (view.cluster())
+            .and_then(|it| it.spec.annotations.labels.get(FOUND_PATHS))
+            .is_some_and(|found| found.lines().any(|it| it == data.name())),
+        _ => matches!(data, Data::Storage(_)),
+    };
+    let writes_storage = || {
+        let uses = data::uses(&template.spec.container, &template.annotations.labels);
+        uses.iter().any(|it| it.writes && is_outside(&it.data))
+    };
+    let is_in_lan = || template.spec.networks.iter().any(|it| it.on_node.is_some());
+    let storage = (!view.allows(Outside::Storage) && writes_storage()).then_some(Outside::Storage);
+    storage.or((!view.allows(Outside::Macvlan) && is_in_lan()).then_some(Outside::Macvlan))
 }
 
 /// Returns the nodes that a service's constraints and platforms allow, each with true if it would take a
@@ -417,15 +448,15 @@ mod tests {
         let no_cause = |_| String::new();
         assert_eq!(explain(&[0; ALL.len()], no_cause), "no suitable node");
         assert_eq!(
-            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], no_cause),
+            explain(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], no_cause),
             "no suitable node (1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0], no_cause),
+            explain(&[1, 2, 0, 3, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0], no_cause),
             "no suitable node (scheduling constraints not satisfied on 3 nodes; insufficient resources on 2 nodes; 1 node not available for new tasks)"
         );
         assert_eq!(
-            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0, 0, 0], no_cause),
+            explain(&[0, 0, 0, 0, 1, 1, 4, 0, 0, 0, 0, 0, 0, 0], no_cause),
             "no suitable node (max replicas per node limit exceed; unsupported platform on 1 node; host-mode port already in use on 1 node)"
         );
     }

@@ -7,7 +7,10 @@
 //! copy before it plans.
 
 use super::work::Work;
-use super::{Dirty, Piece, backups, claims, cron, moves, networks, promotions, rollover, standbys};
+use super::{
+    Dirty, Piece, backups, claims, cron, moves, networks, path_claims, promotions, rollover,
+    standbys,
+};
 use crate::{Mint, Store, floating};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::entry::Change;
@@ -43,16 +46,17 @@ struct Loop {
 }
 
 #[rustfmt::skip]
-const LOOPS: [Loop; 10] = [
+const LOOPS: [Loop; 11] = [
     // First, because no mark of a service would bring it back after it had to wait.
     Loop { shares: Shares::All,   changes: holders,             wake: |_| None },
     // Another change of a job in the same plan would count as later than its run.
     Loop { shares: Shares::None,  changes: cron::pieces,        wake: cron::wake },
     Loop { shares: Shares::All,   changes: networks::pieces,    wake: |_| None },
     Loop { shares: Shares::All,   changes: claims::pieces,      wake: |_| None },
+    Loop { shares: Shares::All,   changes: path_claims::pieces, wake: |_| None },
     Loop { shares: Shares::All,   changes: moves::pieces,       wake: |_| None },
     Loop { shares: Shares::All,   changes: moves::drain_pieces, wake: moves::next_try },
-    // These three write whole claims, as the three before them do.
+    // These three write whole claims, as the four before them do.
     Loop { shares: Shares::Later, changes: promotions::pieces,  wake: |_| None },
     Loop { shares: Shares::Later, changes: standbys::pieces,    wake: standbys::next_check },
     Loop { shares: Shares::Later, changes: backups::pieces,     wake: backups::next_check },

@@ -31,6 +31,7 @@ mod networks;
 mod nodes;
 mod one_off;
 mod overlap;
+mod path_claims;
 pub(crate) mod promotions;
 pub mod protection;
 mod rebalance;

@@ -146,6 +146,15 @@ pub(crate) fn restore(
     if is_busy || !claim.binds() || claim.state == ClaimState::Reserved {
         return Err("it is not ready; see `wsw volume ls --cluster`".into());
     }
+    if let Some(path) = &claim.path {
+        check_version(view, &to, Feature::SafeBackups)?;
+        if claim.state != ClaimState::Lost && home_trouble(view, &claim.node).is_none() {
+            return Err(format!(
+                "it stands for the path {}; stop its services and move that directory away first, which its node notices within seconds, or use --as",
+                path.source
+            ));
+        }
+    }
     if view.moving_volumes().count() >= MAX_MOVES {
         return Err(format!("at most {MAX_MOVES} volumes move at a time"));
     }
@@ -181,6 +190,12 @@ pub(crate) fn request(
 ) -> Result<Vec<Change>, String> {
     if to == claim.node && claim.binds() {
         return Err(format!("{} is its home", node_name(view, &to)));
+    }
+    if let Some(path) = &claim.path {
+        return Err(format!(
+            "it stands for the path {}, which stays on its node",
+            path.source
+        ));
     }
     let (group, table) = (Groups::new(view).of(claim), Table::new(view));
     group.check(view.moving_volumes().count())?;
@@ -280,6 +295,10 @@ fn step(
 
 /// Makes the copy that a node has received, or has kept as this standby, the current one.
 pub(super) fn arrive(view: &Store, claim: &mut VolumeClaim, to: NodeId, standby: Option<JobId>) {
+    let is_restore = claim.moving.as_ref().is_some_and(|it| it.restore.is_some());
+    if is_restore && view.knows(Feature::SafeBackups) {
+        claim.restored_over = claim.copy.epoch;
+    }
     let old = std::mem::replace(&mut claim.node, to);
     claim.moved_from = Some(old).filter(|old| *old != to);
     (claim.copy, claim.state) = (claim.copy.next(), ClaimState::Confirmed);

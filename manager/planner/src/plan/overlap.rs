@@ -2,16 +2,19 @@
 //!
 //! Owns: the decision whether a node has room for both. Host-mode ports, the maximum number of
 //! replicas per node, a full network and the memory of a stack can rule that out for ever; then the old
-//! task stops first, if that makes room.
+//! task stops first, if that makes room. It also stops first if both would write to its volume.
 
 use super::addresses::full_networks;
 use super::nodes::takes_tasks;
 use super::work::Work;
 use crate::access::Budgets;
+use crate::volumes::{Mounted, slot_name};
 use std::sync::Arc;
 use wsw_api::id::{NetworkId, NodeId};
+use wsw_api::labels::WRITERS;
 use wsw_api::spec::{PortConfig, PublishMode};
 use wsw_api::task::{Task, TaskState};
+use wsw_api::volume::settings;
 
 /// Possibility to start a task while its predecessor runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +54,10 @@ impl Room {
         old: &Task,
         home: Option<NodeId>,
     ) -> Overlap {
+        if keeps_volume(work, old) {
+            self.obstacle = Some(Obstacle::Volume);
+            return Overlap::Impossible(Obstacle::Volume);
+        }
         let home = home.or(old.node.filter(|_| work.is_anchored(old)));
         let found = self.find_for_slot(work, home);
         if let Overlap::Impossible(obstacle) = found {
@@ -117,6 +124,8 @@ pub(super) enum Obstacle {
     Addresses,
     /// The tasks of the stack have all the memory that it is granted.
     Memory,
+    /// Both tasks would write to one claimed volume.
+    Volume,
 }
 
 impl Obstacle {
@@ -156,9 +165,35 @@ impl std::fmt::Display for Obstacle {
                 f.write_str("the maximum of replicas is reached on all suitable nodes")
             }
             Self::Addresses => f.write_str("a network has no free address"),
+            Self::Volume => write!(
+                f,
+                "both would write to a volume without the label {WRITERS}=many"
+            ),
             Self::Memory => f.write_str("the stack has no memory left for a second task"),
         }
     }
+}
+
+/// True if a task writes to a claimed volume that its successor would mount, too.
+fn keeps_volume(work: &Work<'_>, task: &Task) -> bool {
+    let (view, spec) = (work.view, &work.service.spec);
+    let Some(old) = Mounted::of_task(view, task) else {
+        return false;
+    };
+    let mut mounts = spec
+        .task
+        .container
+        .mounts
+        .iter()
+        .filter(|it| !it.read_only && it.is_plain_volume());
+    mounts.any(|mount| {
+        let own = slot_name(work.service.id, &spec.annotations, &mount.source, task.slot);
+        let places = mount.labels().into_iter().chain([&spec.annotations.labels]);
+        !settings::has_many_writers(places)
+            && old
+                .claims(task.slot)
+                .any(|claim| Some(&claim.name) == own.as_ref())
+    })
 }
 
 /// True if networks of the service are full, and the end of an old task frees an address in each of

@@ -356,7 +356,7 @@ fn refusals_name_the_label() {
 
 #[test]
 fn changes_of_a_group_do_not_wait_for_the_sweep() {
-    let edits: [fn(&mut World, ServiceId); 4] = [
+    let edits: [fn(&mut World, ServiceId); 3] = [
         |world, id| {
             world.update(id, |spec| spec.task.container.mounts.truncate(1));
         },
@@ -365,12 +365,6 @@ fn changes_of_a_group_do_not_wait_for_the_sweep() {
         },
         |world, id| {
             world.update(id, |spec| spec.annotations.labels.clear());
-        },
-        |world, _| {
-            let mut unfenced = with_volume("other", 1, "data");
-            let labels = &mut unfenced.task.container.labels;
-            labels.insert(PRIVILEGED.into(), "true".into());
-            world.create(unfenced);
         },
     ];
     for edit in edits {
@@ -410,4 +404,66 @@ fn a_standby_keeps_its_copy_while_it_lacks_something() {
     regain(&mut world, 2, Ability::Firewall);
     let again = state(&world, "data");
     assert_eq!((again.id(), again.obstacle), (standby, None));
+}
+
+#[test]
+fn protected_means_that_the_standby_would_take_over() {
+    type Edit = fn(&mut World, ServiceId);
+    let changes: [(bool, Edit); 4] = [
+        (true, |_, _| {}),
+        (true, |world, id| {
+            world.update(id, |spec| {
+                let mounts = &mut spec.task.container.mounts;
+                let (source, target) = ("later".into(), "/later".into());
+                mounts.push(Mount {
+                    source,
+                    target,
+                    ..mounts[0].clone()
+                });
+            });
+        }),
+        (false, |world, _| {
+            set_availability(world, 2, Availability::Drain)
+        }),
+        (false, |world, id| {
+            world.update(id, |spec| label(spec, FAILOVER, "off"))
+        }),
+    ];
+    for (expected, change) in changes {
+        let (mut world, id) = replicated();
+        ask(&mut world, 1, &BOTH, Request::Protect);
+        // The home has failed, and the leader does not know that yet.
+        world.node_status(1, NodeState::Unknown);
+        change(&mut world, id);
+        world.settle();
+        let is_listed = super::protection::is_protected(
+            &world.store,
+            world.store.volume_claim("data").unwrap(),
+        );
+
+        world.node_status(1, NodeState::Down);
+        world.settle();
+        assert_eq!(
+            (is_listed, state(&world, "data").protection.is_promoting()),
+            (expected, expected)
+        );
+    }
+}
+
+#[test]
+fn a_service_that_would_end_the_failover_of_another_one_is_refused() {
+    let (mut world, _) = replicated();
+    let mut spec = with_volume("tool", 1, "data");
+    spec.task.host_network = true;
+    let refusal = world
+        .write(Write::CreateService {
+            spec: Box::new(spec),
+        })
+        .unwrap_err();
+    assert!(
+        refusal
+            .message
+            .contains("would end the failover of volume data"),
+        "{refusal}"
+    );
 }

@@ -8,13 +8,16 @@ use crate::{Mint, Store, backups};
 use std::sync::Arc;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::Change;
+use wsw_api::feature::Feature;
 use wsw_api::id::JobId;
-use wsw_api::time::{HOUR, Nanos, Time};
+use wsw_api::time::{HOUR, MINUTE, Nanos, Time};
 use wsw_api::volume::settings::check_schedule;
 use wsw_api::volume::{Backups, SwarmBackups};
 
 /// Pause before a check is tried again. It reads all data, which may cost money.
 const CHECK_RETRY_DELAY: Nanos = 6 * HOUR;
+/// Least time between two backups for changes of claims.
+const CHANGE_DELAY: Nanos = MINUTE;
 
 pub(crate) fn begin(
     view: &Store,
@@ -29,8 +32,31 @@ pub(crate) fn begin(
     } else {
         &mut own.saves
     };
-    work.running = Some(backup(id, wall, repository, &view.backup_settings()));
+    work.running = Some(backup(view, id, wall, repository, &view.backup_settings()));
     own.is_requested = false;
+    if !is_check {
+        own.homes = homes(view);
+    }
+}
+
+/// Returns a digest (FNV-1a) of the copies that the claims name, with their nodes.
+fn homes(view: &Store) -> u64 {
+    let known = view
+        .volume_claims()
+        .filter(|it| it.has_data() && view.knows(Feature::SafeBackups));
+    let texts = known.map(|it| format!("{} {} {}", it.copy.volume, it.copy.epoch, it.node));
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    texts.fold(0, |hash, text| text.bytes().fold(hash, step))
+}
+
+/// True if a volume has got another home since the last backup, from which a restore would take an older copy.
+fn is_outdated(view: &Store, own: &SwarmBackups, wall: Time) -> bool {
+    let is_past = |at: Time, delay| at.0.abs_diff(wall.0) >= delay;
+    match (&own.saves.failure, &own.saves.last) {
+        (Some(failure), _) => is_past(failure.at, RETRY_DELAY),
+        (None, Some((_, last))) => is_past(last.at, CHANGE_DELAY) && own.homes != homes(view),
+        (None, None) => true,
+    }
 }
 
 /// Brings `since` and `is_overdue` up to date, and returns true if the next run is due.
@@ -41,7 +67,7 @@ fn follow(work: &mut Backups, schedule: Option<&Schedule>, retry: Nanos, wall: T
     times.is_some_and(|it| it.attempt <= wall)
 }
 
-fn next(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Option<SwarmBackups> {
+fn next(view: &Store, wall: Time, is_sweep: bool, mint: &mut Mint<'_>) -> Option<SwarmBackups> {
     let (settings, repository) = (view.backup_settings(), backups::state_repository(view)?);
     let known = view
         .swarm_backups()
@@ -51,6 +77,7 @@ fn next(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Option<SwarmBackups> {
         saves: Backups::default(),
         checks: Backups::default(),
         is_requested: false,
+        homes: 0,
     });
     let schedule = settings.schedule.as_ref();
     let checks = check_schedule(&view.cluster()?.spec.annotations.labels)
@@ -58,11 +85,10 @@ fn next(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Option<SwarmBackups> {
         .flatten();
     let checks = checks.filter(|_| schedule.is_some() && own.saves.last.is_some());
     // The first backup does not wait for its time: it shows whether the settings work.
-    let failed = own.saves.failure.as_ref().map(|it| it.at);
-    let is_first = schedule.is_some()
-        && own.saves.last.is_none()
-        && failed.is_none_or(|at| at.0.abs_diff(wall.0) >= RETRY_DELAY);
-    let saves = follow(&mut own.saves, schedule, RETRY_DELAY, wall) || is_first;
+    let is_urgent = schedule.is_some()
+        && (is_sweep || own.saves.last.is_none())
+        && is_outdated(view, &own, wall);
+    let saves = follow(&mut own.saves, schedule, RETRY_DELAY, wall) || is_urgent;
     let checks = follow(&mut own.checks, checks.as_ref(), CHECK_RETRY_DELAY, wall);
     if (saves || checks) && own.saves.running.is_none() && own.checks.running.is_none() {
         begin(view, &mut own, !saves, wall, mint);
@@ -70,8 +96,13 @@ fn next(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Option<SwarmBackups> {
     Some(own)
 }
 
-/// Returns the change of the record, if there is one.
-pub(super) fn change(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Option<Change> {
-    let new = next(view, wall, mint);
+/// Returns the change of the record, if there is one. Only a sweep looks at all claims.
+pub(super) fn change(
+    view: &Store,
+    wall: Time,
+    is_sweep: bool,
+    mint: &mut Mint<'_>,
+) -> Option<Change> {
+    let new = next(view, wall, is_sweep, mint);
     (new.as_ref() != view.swarm_backups()).then(|| Change::SetSwarmBackups(new.map(Arc::new)))
 }

@@ -3,6 +3,7 @@
 use super::Problem;
 use crate::{Store, backups, strays, volumes};
 use std::cell::LazyCell;
+use wsw_api::ability::Ability;
 use wsw_api::problem::{Kind, Object};
 use wsw_api::spec::Availability;
 use wsw_api::time::{HOUR, Nanos};
@@ -134,6 +135,19 @@ pub(super) fn problems(view: &Store) -> Vec<Problem> {
                 ..Problem::new(Object::Backup.with(name), kind, reason)
             };
             all.push(found.fixed_by(advice, format!("wsw volume backup {name}")));
+        } else if let Some(home) = view.node(&claim.node)
+            && let Some(why) = home.description.lacks(Ability::Backups)
+            && (configured.get(name)).is_some_and(|it| it.settings.schedule.is_some())
+        {
+            let reason = format!("node {} cannot make it: {why}", home.description.hostname);
+            let found = Problem {
+                services: users(),
+                ..Problem::new(Object::Backup.with(name), Kind::BackupFailed, reason)
+            };
+            all.push(found.fixed_by(
+                "Install restic there. Then",
+                format!("wsw volume backup {name}"),
+            ));
         }
     }
     let Some(own) = view.swarm_backups() else {

@@ -423,7 +423,7 @@ impl Store {
 
     /// True if the start of a task needs a decision: an update monitors it, or with `start-first` the
     /// old task of its slot runs until then, even if the update has completed or a write ended it. The
-    /// same holds for a task that moves to another node.
+    /// same holds for a task that moves to another node, and for one whose paths get a claim.
     pub(super) fn awaits_start(&self, id: &ServiceId) -> bool {
         let Some(service) = self.services.get(id) else {
             return false;
@@ -433,6 +433,7 @@ impl Store {
         status.is_some_and(|status| status.completed_at.is_none())
             || configs.any(|config| config.order == UpdateOrder::StartFirst)
             || service.spec.annotations.labels.contains_key(REBALANCE)
+            || (service.spec.annotations.labels).contains_key(wsw_api::labels::BACKUP_PATHS)
     }
 }
 

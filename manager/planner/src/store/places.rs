@@ -2,10 +2,13 @@
 
 use super::Store;
 use wsw_api::access::{Kind, stack_of};
+use wsw_api::outside::Outside;
 use wsw_api::spec::ServiceSpec;
 
 /// Label of a swarm that was restored as a copy: the place of the original's repositories.
 pub(crate) const COPY_OF: &str = "wsw.backup.copy-of";
+/// Label of a copy: the paths that its machine had before the restore, one a line. They count as storage outside.
+pub(crate) const FOUND_PATHS: &str = "wsw.copy.found";
 
 /// What users below `admin` see as the place of the swarm's backups. It has the form of a place.
 pub(crate) const HIDDEN_PLACE: &str = "/(swarm)";
@@ -14,6 +17,13 @@ pub(crate) const HIDDEN_PLACE: &str = "/(swarm)";
 pub(crate) fn all(view: &Store) -> impl Iterator<Item = &str> {
     let original = (view.cluster()).and_then(|it| it.spec.annotations.labels.get(COPY_OF));
     (view.backup_settings().to.into_iter()).chain(original.map(String::as_str))
+}
+
+impl Store {
+    /// False in a swarm that was restored as a copy, until a person allows it.
+    pub fn allows(&self, act: Outside) -> bool {
+        (self.cluster()).is_none_or(|it| act.is_allowed(&it.spec.annotations.labels))
+    }
 }
 
 /// Replaces a place in a text. restic quotes it without its kind, too.

@@ -4,7 +4,7 @@
 //! Invariant: it begins empty, so a new table is hidden until it is added here.
 //! Never: the basis of a decision. Names, ports and addresses of other stacks look free in it.
 
-use super::places::{self, COPY_OF, HIDDEN_PLACE};
+use super::places::{self, COPY_OF, FOUND_PATHS, HIDDEN_PLACE};
 use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::access::{Grant, Kind, Name, User, stack_of};
@@ -162,7 +162,7 @@ fn without_place(cluster: &Cluster) -> Cluster {
     let mut cluster = cluster.clone();
     for (label, value) in &mut cluster.spec.annotations.labels {
         match label.as_str() {
-            BACKUP_TO | COPY_OF => HIDDEN_PLACE.clone_into(value),
+            BACKUP_TO | COPY_OF | FOUND_PATHS => HIDDEN_PLACE.clone_into(value),
             BACKUP_SECRET => "(hidden)".clone_into(value),
             _ => {}
         }

@@ -99,6 +99,12 @@ pub fn write_claim(
     let services = used.services.iter();
     let services = services.filter_map(|id| Some(store.service(id)?.name().to_owned()));
     let mut services: Vec<String> = services.collect();
+    services.extend(
+        claim
+            .path
+            .as_ref()
+            .map(|it| format!("(path {})", it.source)),
+    );
     services.sort();
     let home = claim.binds().then_some(claim.node);
     let is_up = store.node(&claim.node).is_some() && !store.is_down(&claim.node);

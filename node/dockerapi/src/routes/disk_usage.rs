@@ -103,17 +103,27 @@ async fn measure(call: &Call) -> Result<DiskUsage, ApiError> {
         ..image::summary(found, call.version.minor, |_| true)
     };
     let size: u64 = images.iter().map(|image| image.size).sum();
+    let cache = super::build_cache::records(call).await;
+    let steps = cache
+        .iter()
+        .filter(|it| !it.shared() && it.kind() == "regular");
+    let of_steps: u64 = steps.map(|it| it.size()).sum();
+    let stored = call
+        .backend
+        .image_disk_usage()
+        .await
+        .map(|it| it.saturating_sub(of_steps));
     Ok(DiskUsage {
-        layers_size: Some(size.saturating_sub(shared.repeated())),
+        layers_size: Some(
+            size.saturating_sub(shared.repeated())
+                .max(stored.unwrap_or_default()),
+        ),
         images: wanted("image").then(|| images.iter().map(used).collect()),
         volumes: match wanted("volume") {
             true => Some(super::volumes::measured(call).await),
             false => None,
         },
-        build_cache: match wanted("build-cache") {
-            true => Some(super::build_cache::records(call).await),
-            false => None,
-        },
+        build_cache: wanted("build-cache").then_some(cache),
         containers: wanted("container").then_some(containers),
     })
 }

@@ -47,6 +47,7 @@ pub mod services;
 pub mod sources;
 pub mod stats;
 mod stdio;
+mod stopped_services;
 pub mod suspensions;
 pub mod swarm;
 pub mod system;

@@ -58,6 +58,7 @@ pub async fn inspect(call: Call) -> Answer {
 /// `POST /volumes/create`.
 pub async fn create(mut call: Call) -> Answer {
     let new = volume::read(call.optional_json().await?.unwrap_or_default())?;
+    wsw_api::volume::settings::check_of_volume(&new.labels)?;
     let whole = call.backend.local_state().unwrap_or_default();
     let mut object = Object {
         name: new.name.clone(),

@@ -22,6 +22,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::id::SourceId;
+use wsw_api::outside::Outside;
 use wsw_api::source::{Settings, Source};
 use wsw_manager::Manager;
 
@@ -73,7 +74,10 @@ async fn keep_sources(shared: &Arc<Shared>) -> Option<()> {
         if view.cluster().is_some() && logs.as_ref() != Some(&all) {
             log::remove_others(&shared.node.upgrade()?.paths, &all);
         }
-        let (has_sources, leads) = (!all.is_empty(), manager.leads());
+        let (has_sources, leads) = (
+            !all.is_empty(),
+            manager.leads() && view.allows(Outside::Sources),
+        );
         logs = view.cluster().map(|_| all);
         let mut earlier = std::mem::take(&mut followers);
         for source in view.sources().filter(|source| leads && !source.is_paused) {

@@ -11,12 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::Time;
 use wsw_api::image::{Image, ImageRemoval, Prune};
 use wsw_api::reference::Reference;
-use wsw_api::time::{Nanos, SECOND};
+use wsw_api::time::Nanos;
 use wsw_archive::files;
-
-/// Time that an image without a tag is kept after its last use: long enough for a rollback, a
-/// restart, or a stack that is removed and deployed again.
-pub const UNUSED_FOR: Nanos = 3_600 * SECOND;
 
 /// True if the filters select an image.
 fn wants(prune: &Prune, image: &Image) -> bool {
@@ -40,8 +36,14 @@ pub(super) struct LastUses(Mutex<BTreeMap<String, Time>>);
 
 impl LastUses {
     /// Records the images that are in use now; returns those that have been unused for
-    /// [`UNUSED_FOR`].
-    fn unused(&self, images: &[Image], in_use: &BTreeSet<String>, now: Time) -> BTreeSet<String> {
+    /// `period`.
+    fn unused(
+        &self,
+        images: &[Image],
+        in_use: &BTreeSet<String>,
+        now: Time,
+        period: Nanos,
+    ) -> BTreeSet<String> {
         let mut uses = self.0.lock();
         let untagged: BTreeSet<&String> = images
             .iter()
@@ -56,7 +58,7 @@ impl LastUses {
             }
         }
         uses.iter()
-            .filter(|(_, last)| last.after(UNUSED_FOR) <= now)
+            .filter(|(_, last)| last.after(period) <= now)
             .map(|(digest, _)| digest.clone())
             .collect()
     }
@@ -104,6 +106,14 @@ impl Images {
         index.blobs().iter().map(size).sum()
     }
 
+    /// Disk space of all blobs and unpacked layers, with those of the build cache.
+    pub async fn disk_usage(&self) -> u64 {
+        let inner = self.inner.clone();
+        let measure =
+            move || inner.snapshots.size() + wsw_archive::space::used_by(&inner.root.join("blobs"));
+        files::blocking(measure).await.unwrap_or_default()
+    }
+
     /// Stored size of each layer of an image.
     pub async fn layer_sizes(&self) -> BTreeMap<String, u64> {
         let (images, blobs) = (self.list(), self.blobs().clone());
@@ -120,13 +130,14 @@ impl Images {
     }
 
     /// Removes images without a tag that neither a task of this node (`running`) nor a service
-    /// (`named`) uses, [`UNUSED_FOR`] after their last use, and expired partial downloads. Returns
+    /// (`named`) uses, `period` after their last use, and expired partial downloads. Returns
     /// the number of removed images.
     pub async fn collect(
         &self,
         running: impl FnOnce() -> BTreeSet<String>,
         named: Vec<String>,
         now: Time,
+        period: Nanos,
     ) -> wsw_api::Result<usize> {
         self.downloads.expire();
         let mut removal = self.claims.begin_removal();
@@ -140,7 +151,7 @@ impl Images {
             in_use.contains(digest) || index.image(digest).is_some_and(|it| !it.tags.is_empty())
         };
         let in_use = &in_use | &index.companions(is_kept);
-        let unused = self.last_uses.unused(&index.list(), &in_use, now);
+        let unused = self.last_uses.unused(&index.list(), &in_use, now, period);
         if unused.is_empty() {
             return Ok(0);
         }

@@ -225,6 +225,7 @@ async fn removes_unused_images_after_a_delay() {
             move || running,
             named.iter().map(|text| (*text).to_owned()).collect(),
             now,
+            wsw_api::time::HOUR,
         )
     };
     assert_eq!(

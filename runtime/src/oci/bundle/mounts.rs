@@ -151,10 +151,12 @@ impl MountInputs<'_> {
 
     /// Checks a path of the node, and opens it if a user could replace it.
     fn of_node(&self, mount: &Mount, path: &Path, create: bool) -> Result<Option<Source>> {
+        self.paths.check_kept(self.request, path)?;
         let opened = source::guarded(path, self.paths.take(self.request, mount, path))?;
         if opened.is_none() {
             source::exists(path, create)?;
         }
+        self.paths.note_kept(self.request, path)?;
         Ok(opened)
     }
 

@@ -165,6 +165,9 @@ impl Exec for ContainerExec {
         if let Some(ends) = ends {
             ends.finish().await;
         }
+    }
+
+    async fn remove(&self) {
         match self.shim.delete(&self.task, &self.id).await {
             Ok(()) | Err(Refusal::Died(_)) => {}
             Err(refusal) if is_gone(&refusal) => {}

@@ -9,6 +9,7 @@ use crate::oci::host::runtime_select::OciRuntime;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use wsw_api::runtime::{Error, Result};
+use wsw_archive::space::Space;
 use wsw_shim_common::search_path::{find, is_program};
 
 /// Name of the runtime for Linux containers.
@@ -110,9 +111,20 @@ pub(crate) fn probe(writable: &Path, path: &str) -> Result<PathBuf, String> {
     if cgroup_directory().is_none() {
         return Err("no cgroups are mounted at /sys/fs/cgroup".into());
     }
-    rootfs::probe(writable)
-        .map_err(|error| format!("overlayfs does not work at {}: {error}", writable.display()))?;
-    Ok(shim)
+    // A full disk proves nothing, and passes. Until then each new container fails with its own error.
+    let is_full = || {
+        writable
+            .ancestors()
+            .find_map(|it| Space::of(it).ok())
+            .is_some_and(Space::is_exhausted)
+    };
+    match rootfs::probe(writable) {
+        Err(error) if !is_full() => Err(format!(
+            "overlayfs does not work at {}: {error}",
+            writable.display()
+        )),
+        _ => Ok(shim),
+    }
 }
 
 /// True if the unified hierarchy has the controllers, false for version 1 with or without version 2

@@ -6,18 +6,17 @@
 //! files of a [`CheckedSnapshot`].
 
 mod keys;
+mod order;
 mod relay;
 
+pub use order::Made;
 use relay::Relay;
 use serde::Deserialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::Path;
 use std::process::Stdio;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader};
 use tokio::process::Command;
-use wsw_api::Time;
 use wsw_api::payload::PayloadData;
 use wsw_api::volume::{Snapshot, credentials, has_s3_keys};
 use wsw_archive::untrusted::{Kind, Listing};
@@ -77,14 +76,6 @@ enum Line {
     },
 }
 
-/// Element of `snapshots --json`.
-#[derive(Deserialize)]
-struct Listed {
-    id: String,
-    time: String,
-    tags: Option<Vec<String>>,
-}
-
 impl Restic {
     pub fn new(url: &str, secret: &PayloadData) -> Result<Self, String> {
         let credentials =
@@ -119,14 +110,15 @@ impl Restic {
         self.run(&["init"], None, |_| ()).await
     }
 
-    /// Saves `name` in a directory, and returns the id of the snapshot.
+    /// Saves `name` in a directory.
     pub async fn back_up(
         &self,
         directory: &Path,
         name: &str,
         tag: Option<&str>,
         mut progress: impl FnMut(u64),
-    ) -> Result<String, String> {
+    ) -> Result<Made, String> {
+        let order = self.order_last().await?;
         let mut snapshot = None;
         let read = |line: &str| {
             if let Ok(status) = serde_json::from_str::<Status>(line) {
@@ -137,8 +129,12 @@ impl Restic {
         // Without `--force` it would trust the times of files, which writes through `mmap` may keep.
         let mut arguments = vec!["backup", "--json", "--force", name];
         arguments.extend(tag.into_iter().flat_map(|tag| ["--tag", tag]));
+        arguments.extend(order.as_deref());
         match (self.run(&arguments, Some(directory), read).await, snapshot) {
-            (Ok(()), snapshot) => snapshot.ok_or_else(|| "restic has named no snapshot".to_owned()),
+            (Ok(()), snapshot) => Ok(Made {
+                id: snapshot.ok_or("restic has named no snapshot")?,
+                is_out_of_order: order.is_some(),
+            }),
             (Err(error), None) => Err(error),
             // It saves a snapshot without the files that it cannot read.
             (Err(error), Some(id)) => Err(match self.run(&["forget", &id], None, |_| ()).await {
@@ -146,18 +142,6 @@ impl Restic {
                 Err(_) => format!("snapshot {id:.8} is incomplete, and cannot be removed; {error}"),
             }),
         }
-    }
-
-    /// Removes the snapshots that these options do not keep, whichever node has made them. With a tag, all
-    /// others stay.
-    pub async fn forget(&self, keep: &[String], tag: Option<&str>) -> Result<(), String> {
-        if keep.is_empty() {
-            return Ok(());
-        }
-        let mut arguments = vec!["forget", "--prune", "--group-by=tags"];
-        arguments.extend(tag.into_iter().flat_map(|tag| ["--tag", tag]));
-        arguments.extend(keep.iter().map(String::as_str));
-        self.run(&arguments, None, |_| ()).await
     }
 
     /// Lists the snapshots, the oldest first.
@@ -168,25 +152,6 @@ impl Restic {
             ..snapshot
         };
         Ok(all.map(owned).collect())
-    }
-
-    /// The same with the tags of each.
-    pub async fn tagged_snapshots(&self) -> Result<Vec<(Snapshot, Vec<String>)>, String> {
-        let mut listed: Option<Vec<Listed>> = None;
-        let read = |line: &str| listed = serde_json::from_str(line).ok().or(listed.take());
-        self.run(&["snapshots", "--json", "--no-lock"], None, read)
-            .await?;
-        let snapshot = |Listed { id, time, tags }| {
-            let at = OffsetDateTime::parse(&time, &Rfc3339).ok()?;
-            let at = Time(at.unix_timestamp_nanos().try_into().ok()?);
-            let owner = None;
-            Some((Snapshot { id, at, owner }, tags.unwrap_or_default()))
-        };
-        let snapshots: Option<Vec<_>> =
-            listed.and_then(|all| all.into_iter().map(snapshot).collect());
-        let mut snapshots = snapshots.ok_or("restic's list of snapshots cannot be read")?;
-        snapshots.sort_by_key(|(snapshot, _)| snapshot.at);
-        Ok(snapshots)
     }
 
     /// Checks the files of a snapshot, which anybody with the repository's password may have made.

@@ -34,9 +34,15 @@ impl Directory {
     /// Opens a directory in this one, and creates it first if it is missing.
     pub(super) fn create_directory(&self, name: &str) -> io::Result<Self> {
         match rustix::fs::mkdirat(&self.0, name, Mode::RWXU) {
-            Ok(()) | Err(Errno::EXIST) => self.directory(name),
+            Ok(()) => self.sync().and_then(|()| self.directory(name)),
+            Err(Errno::EXIST) => self.directory(name),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Waits until its entries are on the disk.
+    pub(super) fn sync(&self) -> io::Result<()> {
+        Ok(rustix::fs::fsync(&self.0)?)
     }
 
     /// Opens a file to read it.

@@ -11,10 +11,12 @@
 //! of a full store are counted again now and then, so a crash between two steps does not take space
 //! forever. A damaged file stays, and affects no other key. The volume may also be mounted in other
 //! tasks, so no link in it is followed (`directory`).
-//! Never: waits for the disk to have written a value: after a power failure the last ones may be
-//! missing.
+//! A change returns when it is on the disk (`commit`).
+
+mod commit;
 
 use super::directory::Directory;
+use commit::Group;
 use sha2::{Digest, Sha256};
 use std::{
     fs::File,
@@ -228,45 +230,29 @@ impl Bucket {
     }
 
     pub fn set(&self, key: &str, value: &[u8]) -> Result<()> {
-        let mut lock = self.lock()?;
-        self.write(&mut lock, key, value)
+        commit::change(&self.store, |group| self.write(group, key, value))
     }
 
     pub fn delete(&self, key: &str) -> Result<()> {
-        let name = digest(key)?;
-        let mut lock = self.lock()?;
-        let Some(directory) = self.directory()? else {
-            return Ok(());
-        };
-        let Some(old) = directory.size(&name)? else {
-            return Ok(());
-        };
-        let totals = self.totals(&mut lock)?.after(Some(old), None);
-        directory.remove(&name)?;
-        store_totals(&mut lock, totals)?;
-        if let Some(buckets) = self.buckets()? {
-            // Fails while the bucket has other values.
-            let _ = buckets.remove_directory(&self.name);
-        }
-        Ok(())
+        commit::change(&self.store, |group| self.stage(group, digest(key)?, None))
     }
 
     /// Adds to a decimal number; a missing one counts as zero.
     pub fn increment<N: Copy + Into<i128> + TryFrom<i128>>(&self, key: &str, by: N) -> Result<N> {
         let by: i128 = by.into();
-        let mut lock = self.lock()?;
-        let old = match self.get(key)? {
-            None => Some(0),
-            Some(value) => std::str::from_utf8(&value)
-                .ok()
-                .and_then(|text| text.parse::<i128>().ok()),
-        };
-        let sum = old.and_then(|old| old.checked_add(by));
-        let new = sum.and_then(|sum| N::try_from(sum).ok());
-        let new = new.ok_or(Error::NotANumber(by))?;
-        let text = Into::<i128>::into(new).to_string();
-        self.write(&mut lock, key, text.as_bytes())?;
-        Ok(new)
+        commit::change(&self.store, |group| {
+            let old = match self.staged(group, key)? {
+                None => Some(0),
+                Some(value) => std::str::from_utf8(&value)
+                    .ok()
+                    .and_then(|text| text.parse::<i128>().ok()),
+            };
+            let sum = old.and_then(|old| old.checked_add(by));
+            let new = sum.and_then(|sum| N::try_from(sum).ok());
+            let new = new.ok_or(Error::NotANumber(by))?;
+            let text = Into::<i128>::into(new).to_string();
+            self.write(group, key, text.as_bytes()).map(|()| new)
+        })
     }
 
     /// Replaces a value if it is still `old`. Otherwise returns the present one.
@@ -276,12 +262,26 @@ impl Bucket {
         old: Option<&[u8]>,
         new: &[u8],
     ) -> Result<std::result::Result<(), Option<Vec<u8>>>> {
-        let mut lock = self.lock()?;
-        let present = self.get(key)?;
-        if present.as_deref() != old {
-            return Ok(Err(present));
+        commit::change(&self.store, |group| {
+            let present = self.staged(group, key)?;
+            if present.as_deref() != old {
+                return Ok(Err(present));
+            }
+            self.write(group, key, new).map(Ok)
+        })
+    }
+
+    /// Returns a value as it is with the changes of a group.
+    fn staged(&self, group: &Group, key: &str) -> Result<Option<Vec<u8>>> {
+        let value = |content: &Vec<u8>| {
+            content
+                .get(size_of::<u32>() + key.len()..)
+                .map(<[u8]>::to_vec)
+        };
+        match group.files.get(&(self.name.clone(), digest(key)?)) {
+            Some(content) => Ok(content.as_ref().and_then(value)),
+            None => self.get(key),
         }
-        self.write(&mut lock, key, new).map(Ok)
     }
 
     /// Lists keys in a fixed order, from a position that an earlier call returned.
@@ -316,13 +316,6 @@ impl Bucket {
             Some(directory) => directory.size(name),
             None => Ok(None),
         }
-    }
-
-    /// Locks the store until the file is closed.
-    fn lock(&self) -> io::Result<File> {
-        let file = Directory::open(&self.store)?.write("lock")?;
-        file.lock()?;
-        Ok(file)
     }
 
     fn totals(&self, lock: &mut File) -> io::Result<Totals> {
@@ -375,29 +368,41 @@ impl Bucket {
         Ok(totals)
     }
 
-    fn write(&self, lock: &mut File, key: &str, value: &[u8]) -> Result<()> {
+    fn write(&self, group: &mut Group, key: &str, value: &[u8]) -> Result<()> {
         let name = digest(key)?;
         if value.len() > MAX_VALUE {
             return Err(Error::ValueTooLarge);
         }
         let length = u32::try_from(key.len()).map_err(|_| Error::KeyTooLong)?;
         let content = [length.to_le_bytes().as_slice(), key.as_bytes(), value].concat();
-        let new = u64::try_from(content.len()).unwrap_or(u64::MAX);
-        let old = self.size(&name)?;
-        let totals = match self.totals(lock)?.after(old, Some(new)).check() {
-            Err(_) if self.may_recount()? => self.recount(lock)?.after(old, Some(new)).check()?,
-            totals => totals?,
+        self.stage(group, name, Some(content))
+    }
+
+    /// Adds the new content of a file to a group, or its deletion, unless the store would be too full.
+    fn stage(&self, group: &mut Group, name: String, content: Option<Vec<u8>>) -> Result<()> {
+        let length = |content: &Option<Vec<u8>>| content.as_ref().map(|it| it.len() as u64);
+        let file = (self.name.clone(), name);
+        let old = match group.files.get(&file) {
+            Some(staged) => length(staged),
+            None => self.size(&file.1)?,
         };
-        let store = Directory::open(&self.store)?;
-        let mut file = store.write(NEW)?;
-        // An earlier process may have been interrupted before it renamed the file.
-        file.set_len(0)?;
-        file.write_all(&content)?;
-        let directory = store
-            .create_directory(BUCKETS)?
-            .create_directory(&self.name)?;
-        store.rename(NEW, &directory, &name)?;
-        store_totals(lock, totals)?;
+        let (new, before) = (
+            length(&content),
+            group
+                .totals
+                .map_or_else(|| self.totals(&mut group.lock), Ok)?,
+        );
+        let after = before.after(old, new);
+        group.totals = Some(match after.check() {
+            _ if old.or(new).is_none() => return Ok(()),
+            _ if new.is_none() => after,
+            // A count does not see the changes of a group.
+            Err(_) if group.files.is_empty() && self.may_recount()? => {
+                self.recount(&mut group.lock)?.after(old, new).check()?
+            }
+            checked => checked?,
+        });
+        group.files.insert(file, content);
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! Standbys of volumes, and failover.
 
 mod counter;
+mod goodbyes;
 mod leases;
 pub mod postgres;
 mod standbys;

@@ -335,7 +335,7 @@ fn repository(it: &Operator) -> String {
     format!("--secret keys --to {}", it.node(0).directory().display())
 }
 
-fn back_up(it: &mut Operator) {
+pub fn back_up(it: &mut Operator) {
     let volume = it.dice.below(2);
     back_up_volume(it, volume);
 }

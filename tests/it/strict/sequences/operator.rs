@@ -47,6 +47,7 @@ pub struct File {
     pub network: u8,
     pub secret: u32,
     pub has_standbys: bool,
+    pub has_failover: bool,
 }
 
 impl File {
@@ -89,8 +90,9 @@ impl File {
         }
         // The tests share a slow machine.
         let standby = if self.has_standbys { "1s" } else { "off" };
+        let window = if self.has_failover { "12s" } else { "off" };
         let labels = format!(
-            "wsw.volume.backup.pause: 1m, wsw.volume.standby: '{standby}', wsw.volume.standby.pause: 1m"
+            "wsw.volume.backup.pause: 1m, wsw.volume.standby: '{standby}', wsw.volume.failover: '{window}', wsw.volume.standby.pause: 1m"
         );
         let (name, subnet, secret) = (self.network / 2, self.network.div_ceil(2) % 2, self.secret);
         format!(
@@ -255,8 +257,13 @@ impl Operator {
         self.note(&format!(
             "the project has {db}, {replicas} of {web}, a helper on {helper}"
         ));
-        self.project.compose(&file.text());
-        self.type_on(0, "deploy --yes --timeout 4s", patience)
+        // Services come and go, and leave their volumes behind.
+        self.deploy_text(&file.text(), " --force", patience)
+    }
+
+    pub fn deploy_text(&self, text: &str, flags: &str, patience: Duration) -> Run {
+        self.project.compose(text);
+        self.type_on(0, &format!("deploy --yes --timeout 4s{flags}"), patience)
     }
 
     /// Rows of a list of the manager; none while it has no leader.

@@ -29,6 +29,7 @@ pub fn all() -> Vec<Form> {
         (Object::Notice.with("shop/1"), None),
     ];
     let backups = SwarmBackups {
+        homes: 0,
         repository: Repository {
             url: "/backups/_swarm".into(),
             secret: "keys".into(),

@@ -118,7 +118,28 @@ pub fn all() -> Vec<Form> {
     forms.extend(backups());
     forms.extend(strays());
     forms.extend(standbys());
+    forms.extend(partings());
     forms
+}
+
+/// Planned absences and paths, of the thirteenth feature level.
+fn partings() -> Vec<Form> {
+    use wsw_api::presence::Goodbye;
+    use wsw_api::volume::lease::Request;
+    let goodbyes = [Goodbye::Leaving, Goodbye::Restarting, Goodbye::ShuttingDown];
+    let statuses = goodbyes.map(|goodbye| wsw_api::object::NodeStatus {
+        goodbye: Some(goodbye),
+        ..super::objects::node_status()
+    });
+    let found = [Request::Refuse, Request::Inherit(Time(3))].map(|it| CopyState::Lease(5, it));
+    let mut claim = claim(ClaimState::Confirmed);
+    (claim.restored_over, claim.replication.has_last_changes) = (2, true);
+    let stored = How::Stored(Encoding::Numbered);
+    vec![
+        form(stored, "statuses.goodbyes", &statuses),
+        form(stored, "reports.partings", &found),
+        form(stored, "claims.partings", &claim),
+    ]
 }
 
 /// Stray copies, of the twelfth feature level.
@@ -251,6 +272,7 @@ fn backups() -> Vec<Form> {
         running: Some(Backup {
             owner: None,
             hooks: Vec::new(),
+            longest_pause: 0,
             id,
             at: Time(4),
             repository: repository(),

@@ -15,6 +15,7 @@ use wsw_api::id::NodeId;
 use wsw_api::labels::STOPPED;
 use wsw_api::object::Service;
 use wsw_api::payload::{PayloadData, PayloadKind, PayloadSpec};
+use wsw_api::presence::Goodbye;
 use wsw_api::release::State;
 use wsw_api::spec::{Annotations, Availability, ServiceMode, ServiceSpec};
 use wsw_api::volume::Repository;
@@ -52,6 +53,9 @@ pub const COMMANDS: &[Command] = &[
     ("node activate", 3, |it| it.set(Availability::Active)),
     ("node rm --force", 1, Operator::remove_node),
     ("swarm leave, join", 3, Operator::leave_and_join),
+    ("systemctl stop wsw", 3, Operator::stop_daemon),
+    ("reboot", 2, Operator::reboot),
+    ("poweroff of all", 2, Operator::power_all_off),
     ("swarm backup", 3, Operator::back_up_swarm),
     ("swarm restore", 3, Operator::restore_swarm),
     CONFIRM,
@@ -62,7 +66,7 @@ pub const COMMANDS: &[Command] = &[
     ("volume restore", 4, Operator::restore),
     ("volume claim", 3, Operator::claim),
     ("volume release", 1, Operator::release),
-    ("volume rm", 1, Operator::remove_volume),
+    ("volume rm", 4, Operator::remove_volume),
 ];
 
 pub const FAULTS: &[Command] = &[
@@ -324,6 +328,38 @@ impl Operator {
         }
         self.arguments.push("and node rm".into());
         self.swarm.write(Write::RemoveNode { id, force: true })
+    }
+
+    fn sign_off(&mut self, host: usize, why: Goodbye) {
+        let time = chance::millis(1_000, 60_000);
+        self.arguments.push(format!("for {time:?}"));
+        self.swarm.sign_off(host, why, time);
+    }
+
+    fn stop_daemon(&mut self) -> Answer {
+        let host = self.host();
+        self.sign_off(host, Goodbye::Restarting);
+        Ok(())
+    }
+
+    fn reboot(&mut self) -> Answer {
+        let host = self.host();
+        self.sign_off(host, Goodbye::ShuttingDown);
+        Ok(())
+    }
+
+    /// The leader is one of them, so it hears only the goodbyes before its own. They return in any order.
+    fn power_all_off(&mut self) -> Answer {
+        let (first, leader) = (chance::below(HOSTS), chance::below(HOSTS));
+        for (turn, host) in (first..first + HOSTS).map(|it| it % HOSTS).enumerate() {
+            self.arguments.push(format!("h{host}"));
+            self.sign_off(host, Goodbye::ShuttingDown);
+            if turn == leader {
+                self.swarm.flush();
+                self.swarm.elect();
+            }
+        }
+        Ok(())
     }
 
     fn back_up_swarm(&mut self) -> Answer {

@@ -40,6 +40,8 @@ pub struct Host {
     session: Option<SessionId>,
     /// It reaches nobody before this time.
     cut_until: Option<Instant>,
+    /// Its daemon has stopped, and its machine echoes knocks.
+    is_signed_off: bool,
     /// A restored swarm has not had its list of copies.
     is_unheard: bool,
 }
@@ -187,9 +189,21 @@ impl Swarm {
         host.tasks.advance(&self.checks);
     }
 
+    /// Stops the daemon of a host for a time. With [`Goodbye::ShuttingDown`] its tasks have ended before.
+    pub fn sign_off(&mut self, host: usize, why: Goodbye, time: Duration) {
+        if why == Goodbye::ShuttingDown {
+            self.hosts[host].kill_tasks();
+        }
+        self.receive(host, WorkerFrame::Goodbye(why));
+        self.hosts[host].tasks.volumes.restart();
+        self.cut(host, time);
+        self.hosts[host].is_signed_off = why == Goodbye::Restarting;
+    }
+
     pub fn cut(&mut self, host: usize, time: Duration) {
         let host = &mut self.hosts[host];
         host.disconnect();
+        host.is_signed_off = false;
         host.cut_until = Some(Instant::now() + time);
         self.checks.volumes.set_apart(host.node(), true);
     }
@@ -197,6 +211,11 @@ impl Swarm {
     /// Sends a write to the leader.
     pub fn write(&mut self, write: Write) -> Answer {
         self.round(Some(write))
+    }
+
+    /// Stores what the leader has heard.
+    pub fn flush(&mut self) {
+        assert_eq!(self.round(None), Ok(()));
     }
 
     fn round(&mut self, write: Option<Write>) -> Answer {
@@ -252,7 +271,7 @@ impl Swarm {
             return self.checks.volumes.set_apart(node, true);
         };
         self.changes.extend(welcome.changes);
-        host.session = Some(welcome.session);
+        (host.session, host.is_signed_off) = (Some(welcome.session), false);
         host.tasks.begin();
         host.tasks.report_all();
     }
@@ -263,6 +282,9 @@ impl Swarm {
             self.connect(number);
             let host = &mut self.hosts[number];
             if !host.is_connected() {
+                if host.is_signed_off {
+                    self.sessions.answered(host.node(), now());
+                }
                 continue;
             }
             self.sessions.keep_alive(host.node(), now());
@@ -287,7 +309,7 @@ impl Swarm {
         self.changes.extend(expired);
         let is_due = !self.changes.is_empty() || self.agenda.is_due(now());
         if is_due {
-            assert_eq!(self.round(None), Ok(()));
+            self.flush();
         }
         for (_, session, _) in self.sessions.take_closed() {
             let closed = self.hosts.iter_mut();

@@ -6,7 +6,8 @@ use crate::release::difference;
 use crate::{Store, kept, volumes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wsw_api::id::TaskId;
+use wsw_api::error::{Error, Result};
+use wsw_api::id::{NodeId, TaskId};
 use wsw_api::labels::{IMAGE_MOUNT, SCOPE};
 use wsw_api::object::Service;
 use wsw_api::spec::{MountKind, ServiceMode, ServiceSpec};
@@ -53,6 +54,34 @@ pub fn complete(
     let mut mounts = spec.task.container.mounts.iter();
     let has_asked =
         mounts.any(|it| it.kind != MountKind::Tmpfs && !it.read_only && !it.source.is_empty());
+    let warnings = name_volumes(view, spec, targets, hints, own_volume);
+    let uses = kept::uses(spec);
+    if uses.iter().any(|it| !it.is_per_node) {
+        kept::give_one_home(spec);
+    }
+    if !has_asked && uses.iter().any(|it| it.writes && !it.is_per_node) {
+        for (config, overlaps) in [
+            (&mut spec.update, hints.overlaps.0),
+            (&mut spec.rollback, hints.overlaps.1),
+        ] {
+            if !overlaps {
+                kept::stop_first(config);
+            }
+        }
+    }
+    warnings
+}
+
+/// Gives the anonymous volumes at these targets lasting names. Returns a warning for each whose files are not kept.
+fn name_volumes(
+    view: &Store,
+    spec: &mut ServiceSpec,
+    targets: Vec<String>,
+    hints: &Hints,
+    own_volume: &dyn Fn(TaskId, &str) -> String,
+) -> Vec<String> {
+    let service = view.service_by_name(&spec.annotations.name).map(|it| &**it);
+    let current = service.map(|it| &*it.spec);
     let mut warnings = Vec::new();
     for target in targets {
         let mount = current.and_then(|current| kept::mount_at(current, &target));
@@ -76,21 +105,34 @@ pub fn complete(
         };
         kept::name_volume(spec, &target, name);
     }
-    let uses = kept::uses(spec);
-    if uses.iter().any(|it| !it.is_per_node) {
-        kept::give_one_home(spec);
-    }
-    if !has_asked && uses.iter().any(|it| it.writes && !it.is_per_node) {
-        for (config, overlaps) in [
-            (&mut spec.update, hints.overlaps.0),
-            (&mut spec.rollback, hints.overlaps.1),
-        ] {
-            if !overlaps {
-                kept::stop_first(config);
-            }
-        }
-    }
     warnings
+}
+
+/// Keeps the anonymous volumes of a service that is stopped for its next tasks. `declared` are the volumes of its
+/// image. Returns the volumes to claim first.
+pub fn keep_stopped(
+    view: &Store,
+    (service, spec): (&Service, &mut ServiceSpec),
+    declared: Vec<String>,
+    own_volume: &dyn Fn(TaskId, &str) -> String,
+) -> Result<BTreeMap<String, NodeId>> {
+    let mut placed = Placed::default();
+    leave_behind(view, service, &declared, own_volume, &mut placed);
+    if placed.lines.is_empty() {
+        return Ok(placed.claims);
+    }
+    let hints = Hints {
+        image_volumes: Some(declared),
+        ..Hints::default()
+    };
+    let targets = anonymous(spec, None, &hints);
+    let listed = targets.join(", ");
+    match name_volumes(view, spec, targets, &hints, own_volume).is_empty() {
+        true => Ok(placed.claims),
+        false => Err(Error::conflict(format!(
+            "a global service, or one with more than {MAX_ADOPTED} replicas, would start again without its files in {listed}; mount a named volume there, or mark them as a cache with the label {SCOPE}=node"
+        ))),
+    }
 }
 
 /// Completes a spec of an earlier release, to which a stack returns.

@@ -10,13 +10,15 @@
 //! Never: asks a node, or writes a claim.
 
 mod complete;
+mod doubts;
 mod locate;
 mod place;
 #[cfg(test)]
 mod tests;
 
 pub use crate::kept::is_named_by_release;
-pub use complete::{Hints, complete, leave_behind, restore};
+pub use complete::{Hints, complete, keep_stopped, leave_behind, restore};
+pub use doubts::doubts;
 pub use locate::questions;
 pub use place::place;
 

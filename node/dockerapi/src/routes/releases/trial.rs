@@ -41,6 +41,7 @@ pub(super) struct Trial {
     /// Volumes that the client fills between the plan and the release, if they are new.
     filled: BTreeSet<String>,
     data: Vec<PlannedData>,
+    doubts: Vec<String>,
     warnings: Vec<String>,
     /// Versions of the stack's own secrets and configs, by name.
     payloads: BTreeMap<(PayloadKind, String), PayloadId>,
@@ -209,6 +210,7 @@ impl Trial {
                 .try_for_each(|spec| leftover.check(view, node, spec))?;
         }
         let mut placed = kept::place(view, &survey, &mut specs)?;
+        self.doubts = specs.iter().flat_map(|it| kept::doubts(view, it)).collect();
         for service in view
             .services_of(&call.name)
             .filter(|it| matches!(wanted.get(it.name()), Some((None, _))))
@@ -420,6 +422,7 @@ impl Trial {
             token: hex::encode(Sha256::digest(said)),
             changes: self.changes.clone(),
             data: self.data.clone(),
+            doubts: self.doubts.clone(),
             warnings: self.warnings.clone(),
         }
     }

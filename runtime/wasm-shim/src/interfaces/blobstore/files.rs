@@ -80,7 +80,7 @@ impl Blobs {
 
     pub(super) fn create(&self, container: &str) -> io::Result<()> {
         self.0.create_directory(&file_name(container)?)?;
-        self.0.read(".")?.sync_all()
+        self.0.sync()
     }
 
     pub(super) fn container(&self, name: &str) -> io::Result<Directory> {
@@ -131,7 +131,7 @@ impl Blobs {
     ) -> io::Result<()> {
         let target = self.container(container)?;
         (from.rename(file, &target, &file_name(name)?)).map_err(missing("object", file))?;
-        target.read(".")?.sync_all()
+        target.sync()
     }
 
     /// Begins a new object, and removes those that crashes have left.

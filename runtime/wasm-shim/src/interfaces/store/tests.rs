@@ -3,6 +3,13 @@
 use super::*;
 use std::{fs, os::unix::fs::symlink};
 
+fn lock_file(bucket: &Bucket) -> File {
+    Directory::open(&bucket.store)
+        .unwrap()
+        .write("lock")
+        .unwrap()
+}
+
 #[test]
 fn values_survive_in_their_buckets() {
     let directory = tempfile::tempdir().unwrap();
@@ -19,7 +26,7 @@ fn values_survive_in_their_buckets() {
     assert_eq!(one.get("a").unwrap(), None);
     assert!(one.directory().unwrap().is_none());
     assert_eq!(two.get("a").unwrap().as_deref(), Some(&b"2"[..]));
-    let totals = two.totals(&mut two.lock().unwrap()).unwrap();
+    let totals = two.totals(&mut lock_file(&two)).unwrap();
     assert_eq!(totals, two.count().unwrap());
     assert_eq!(totals.values, 1);
 }
@@ -105,7 +112,7 @@ fn refuses_what_exceeds_its_limits() {
         values: MAX_VALUES,
         bytes: MAX_STORE,
     };
-    store_totals(&mut bucket.lock().unwrap(), full).unwrap();
+    store_totals(&mut lock_file(&bucket), full).unwrap();
     bucket.set("k", b"v").unwrap();
     assert!(full.after(None, Some(1)).check().is_err());
     assert!(full.after(Some(5), Some(5)).check().is_ok());
@@ -163,4 +170,31 @@ fn damaged_files_affect_their_own_keys_only() {
         bucket.set("bad", b"3").unwrap();
         assert_eq!(bucket.list(None).unwrap().keys.len(), 2);
     }
+}
+
+#[test]
+fn changes_of_one_group_see_each_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = Bucket::new(directory.path(), "").unwrap();
+    let count = |client: u32| {
+        let own = client.to_string();
+        let next = |_| {
+            bucket.set(&own, b"x").unwrap();
+            bucket.delete(&own).unwrap();
+            bucket.increment("invoice", 1_i64).unwrap()
+        };
+        Vec::from_iter((0..10).map(next))
+    };
+    let mut numbers = std::thread::scope(|threads| {
+        let clients = Vec::from_iter((0..16).map(|client| threads.spawn(move || count(client))));
+        Vec::from_iter(clients.into_iter().flat_map(|it| it.join().unwrap()))
+    });
+
+    numbers.sort_unstable();
+    assert_eq!(numbers, Vec::from_iter(1..=160));
+    assert_eq!(bucket.list(None).unwrap().keys, ["invoice"]);
+    assert_eq!(
+        bucket.totals(&mut lock_file(&bucket)).unwrap(),
+        bucket.count().unwrap()
+    );
 }

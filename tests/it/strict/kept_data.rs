@@ -1,0 +1,220 @@
+//! Ordinary commands under default settings start no service empty, and lose no state.
+
+use crate::harness::gateway::Kind;
+use crate::harness::project::Project;
+use crate::harness::{
+    Node, Prerequisite::Program, Workload, for_each_kind, require, run, until_value,
+};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+for_each_kind!(
+    stopped_service_keeps_its_anonymous_volume,
+    path_that_had_data_is_not_made_again,
+);
+
+fn node_with(kind: Kind) -> (Node, Workload) {
+    let (node, workload) = (Node::swarm(), Workload::from(kind));
+    workload.load([&node]);
+    (node, workload)
+}
+
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let all = fs::read_dir(directory).into_iter().flatten();
+    all.map(|it| it.unwrap().path()).collect()
+}
+
+fn stopped_service_keeps_its_anonymous_volume(kind: Kind) {
+    let (node, workload) = node_with(kind);
+    workload.create(&node, "db", "type=volume", &[]);
+    node.wait_running("db", 1);
+    let volume = node.line("volume ls -q").ok().trim().to_owned();
+    node.wait_starts(&volume, 1);
+
+    node.line("service stop -q db").ok();
+    until_value("no task", || node.tasks("db"), Vec::is_empty);
+    node.line("service start -d db").ok();
+    node.wait_starts(&volume, 2);
+    assert_eq!(node.line("volume ls -q").ok().trim(), volume);
+}
+
+fn path_that_had_data_is_not_made_again(kind: Kind) {
+    let (node, workload) = node_with(kind);
+    let (path, away) = (node.directory().join("rows"), node.directory().join("away"));
+    fs::create_dir(&path).unwrap();
+    let starts = || fs::read_to_string(path.join("starts")).unwrap_or_default();
+    workload.create(
+        &node,
+        "db",
+        &format!("type=bind,source={}", path.display()),
+        &[],
+    );
+    until_value("the start", starts, |it| it == "x");
+    node.line("service stop -q db").ok();
+    let state = node.directory().join("state");
+    node.line(&format!("swarm backup {}", state.display())).ok();
+
+    fs::rename(&path, &away).unwrap();
+    let elsewhere = crate::harness::Cluster::apart();
+    workload.load([&elsewhere]);
+    elsewhere
+        .line(&format!("swarm restore {}", state.display()))
+        .ok();
+    for manager in [&node, &elsewhere] {
+        manager.line("service start -d db").ok();
+        manager.wait_reason("db", "has had its data in");
+        assert!(!path.exists());
+    }
+    elsewhere.line("service rm db").ok();
+    until_value(
+        "no task",
+        || elsewhere.line("ps -aq").ok(),
+        String::is_empty,
+    );
+    drop(elsewhere);
+    fs::rename(&away, &path).unwrap();
+    until_value("the second start", starts, |it| it == "xx");
+}
+
+#[test]
+fn unattended_release_leaves_no_data_behind_unless_it_is_forced() {
+    let (node, _) = node_with(Kind::Wasm);
+    let file = |volume: &str| {
+        let keys = "image: files, command: ['append:/data/starts:x', wait], deploy: *fast";
+        format!(
+            "services: {{db: {{{keys}, volumes: ['{volume}:/data']}}}}\nvolumes: {{{volume}: {{}}}}"
+        )
+    };
+    let project = Project::new(&file("rows"));
+    project.deploy(&node).ok();
+    for (mounts, doubt) in [
+        ("'rows:/date'", "its data moves from /data to /date"),
+        (
+            "'rows:/data', '/data/db'",
+            "the new mount at /data/db hides",
+        ),
+    ] {
+        project.compose(&file("rows").replace("'rows:/data'", mounts));
+        let refusal = project.deploy(&node).failed();
+        assert!(refusal.contains(doubt), "{refusal}");
+    }
+    project.compose(&file("row"));
+
+    let refusal = project.deploy(&node).failed();
+    assert!(
+        refusal.contains("volume rows. If that is meant"),
+        "{refusal}"
+    );
+    assert!(!node.volume("app_row").exists());
+    project.force(&node).ok();
+    node.wait_starts("app_row", 1);
+}
+
+#[test]
+fn last_manager_leaves_its_state_in_a_file() {
+    let node = Node::swarm();
+    node.create_secret("password", "word");
+    node.line("swarm leave --force").ok();
+
+    let mut files = entries(&node.data_root().join("states"));
+    files.retain(|it| it.is_file());
+    node.line(&format!("swarm restore {}", files[0].display()))
+        .ok();
+    assert_eq!(node.line("secret ls --format {{.Name}}").ok(), "password\n");
+}
+
+#[test]
+fn daily_copy_of_the_state_ends_with_its_unlock_key_and_its_role() {
+    let managers = crate::harness::Managers::of(2);
+    let node = &managers.nodes[1];
+    let copies = || {
+        let swarms = entries(&node.data_root().join("states"));
+        let all = swarms.iter().flat_map(|it| entries(it));
+        let states = all.filter(|it| it.extension().is_some_and(|it| it == "backup"));
+        Vec::from_iter(states.flat_map(fs::read))
+    };
+    // A new key makes a copy at once.
+    node.line("swarm update --autolock").ok();
+    let first = until_value("a copy", copies, |all| all.len() == 1);
+    node.line("swarm unlock-key -q --rotate").ok();
+    until_value("a new copy", copies, |all| all.len() == 1 && *all != first);
+    managers.nodes[0]
+        .line(&format!("node demote {}", managers.ids[1]))
+        .ok();
+    until_value("no copy", copies, Vec::is_empty);
+}
+
+#[test]
+fn settings_of_a_volume_itself_are_refused() {
+    let node = Node::start();
+    let body = br#"{"Name": "rows", "Labels": {"wsw.volume.backup": "@daily"}}"#;
+    let answer = node.api("POST", "/volumes/create", body);
+    assert!(
+        answer.status == 400 && answer.body.contains("wsw.volume.backup"),
+        "{}",
+        answer.body
+    );
+}
+
+#[test]
+fn prune_keeps_the_only_copy_of_the_image_of_a_stopped_service() {
+    let (node, _) = node_with(Kind::Wasm);
+    node.line("service create -d --name idle --replicas 0 --no-resolve-image files")
+        .ok();
+    node.line("system prune -af").ok();
+    node.line("image inspect files").ok();
+    node.line("service rm idle").ok();
+    until_value(
+        "its removal",
+        || node.line("image prune -af").ok(),
+        |it| it.contains("files"),
+    );
+}
+
+#[test]
+fn snapshot_from_a_clock_that_was_ahead_is_not_the_last_one() {
+    require!(Program("restic"));
+    let (node, workload) = node_with(Kind::Wasm);
+    let (repositories, then) = (
+        node.directory().join("backups"),
+        node.directory().join("then"),
+    );
+    fs::create_dir(&repositories).unwrap();
+    fs::create_dir_all(then.join("_data")).unwrap();
+    node.create_secret("keys", "word");
+    let to = format!("-lwsw.volume.backup.to={}", repositories.display());
+    workload.create(
+        &node,
+        "db",
+        "source=data",
+        &[
+            &to,
+            "-lwsw.volume.backup.secret=keys",
+            "-lwsw.volume.backup.keep=1",
+        ],
+    );
+    node.wait_starts("data", 1);
+    node.line("volume backup -q data").ok();
+
+    let mut restic = Command::new("restic");
+    restic
+        .args([
+            "--no-cache",
+            "backup",
+            "--time",
+            "2099-01-01 00:00:00",
+            "_data",
+        ])
+        .current_dir(&then);
+    run(restic
+        .env("RESTIC_PASSWORD", "word")
+        .env("RESTIC_REPOSITORY", repositories.join("data")))
+    .ok();
+    let made = node.line("volume backup -q data").ok();
+    let listed = node.line("volume snapshots -q data").ok();
+    assert!(
+        listed.lines().count() == 2 && listed.ends_with(&made),
+        "{listed}"
+    );
+}
