@@ -1,4 +1,4 @@
-//! Comparison of this manager with the others: its state with the leader's and, after a restore, its
+//! Comparison of this manager with the others: its state with the leader's and, after a start, its
 //! log with those of all voters.
 //!
 //! ```text
@@ -39,6 +39,8 @@ const CHECKSUM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval at which a restored or differing manager asks again, and time-out of a request for a log's
 /// end.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which a manager asks after its start, which delays the first election.
+const START_INTERVAL: Duration = Duration::from_millis(100);
 /// Longest wait for the leader's state. Its transfer takes a fraction of it.
 const STATE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Interval at which the leader checks for its new snapshot.
@@ -51,8 +53,14 @@ pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>) {
         let stop = manager.0.stop.clone();
         let round = async {
             manager.compare(&mut due).await;
+            let is_starting = manager.0.view.reversion.is_in_doubt();
             drop(manager);
-            sleep(RETRY_INTERVAL).await;
+            sleep(if is_starting {
+                START_INTERVAL
+            } else {
+                RETRY_INTERVAL
+            })
+            .await;
         };
         tokio::select! { biased; () = stop.cancelled() => return, () = round => {} }
     }
@@ -61,8 +69,12 @@ pub async fn keep<RT: AsyncRuntime>(manager: Weak<Inner<RT>>) {
 impl<RT: AsyncRuntime> Manager<RT> {
     async fn compare(&self, due: &mut Instant) {
         let view = &self.0.view;
-        if view.reversion.is_behind() {
+        if view.reversion.is_behind() || view.reversion.is_in_doubt() {
             self.compare_logs().await;
+            view.reversion.expire();
+            if let Some(raft) = self.raft() {
+                raft.runtime_config().elect(view.may_lead());
+            }
         }
         match self.leading() {
             Leadership::There(leader, addr) if self.store().knows(Feature::Checksums) => {
@@ -101,20 +113,23 @@ impl<RT: AsyncRuntime> Manager<RT> {
         let asked = others.iter().map(|(id, addr)| {
             (self.0.links).request(*id, addr, Lane::Control, &request, RETRY_INTERVAL)
         });
-        let ends = join_all(asked).await.into_iter().map(|reply| match reply {
-            Ok(Reply::Vote { last, .. }) => Some(last),
-            _ => None,
-        });
-        let longest = ends
-            .collect::<Option<Vec<_>>>()?
-            .into_iter()
-            .flatten()
-            .max();
+        let (mut longest, mut silent) = (None, Vec::new());
+        for ((id, _), reply) in others.iter().zip(join_all(asked).await) {
+            match reply {
+                Ok(Reply::Vote { last, .. }) => longest = longest.max(last),
+                _ => silent.push(*id),
+            }
+        }
         let own = raft.pre_vote(Ballot::PROBE.request()).await.ok()?;
         let own = own.last_log_id.as_ref().map(StoredId::of);
-        let view = &self.0.view;
-        view.reversion.surveyed(self.directory(), own, longest);
-        raft.runtime_config().elect(view.may_lead());
+
+        let (reversion, store) = (&self.0.view.reversion, self.store());
+        if silent.iter().all(|id| is_known_to_be_away(&store, *id)) {
+            reversion.heard(own, longest);
+        }
+        if silent.is_empty() {
+            reversion.surveyed(self.directory(), own, longest);
+        }
         Some(())
     }
 
@@ -218,6 +233,13 @@ impl<RT: AsyncRuntime> Manager<RT> {
         }
         Ok(self.store())
     }
+}
+
+/// Reports whether the state says that a voter has failed or signed off.
+fn is_known_to_be_away(store: &Store, voter: RaftId) -> bool {
+    let mut nodes = store.managers();
+    let node = nodes.find(|node| node.manager.as_ref().is_some_and(|it| it.raft_id == voter));
+    node.is_some_and(|node| !store.answers(&node.id))
 }
 
 /// Version of this manager. Another one may encode or apply the same entries differently.

@@ -9,10 +9,13 @@
 //! Owns: the entry that it has to have. A heartbeat names the last one that this manager has
 //! acknowledged to the leader. A copy (`origin`) does not vote at all before it has learned the entry,
 //! from a leader or from the logs of all other voters.
+//!
+//! Nothing shows that a machine was reset to a snapshot, so every start is in [`Doubt`]: the manager
+//! lets the longest log win, and waits for the voters that may have it.
 //! Invariants: no entries are accepted before a heartbeat was compared with the log. The missing
 //! entry is recorded on disk before the leader is answered, so a restart does not forget it.
-//! Never: detects the loss in a snapshot of a machine that no living leader knows of. Such a manager
-//! counts as one that was offline; `divergence` handles what may follow.
+//! Never: waits for a silent voter beyond [`DOUBT_TIMEOUT`], or a power cut that ends one manager would
+//! end the swarm. `divergence` handles what may follow.
 
 use super::disk::Directory;
 use super::ordered::Ordered;
@@ -21,14 +24,19 @@ use super::stored::{self, StoredId, StoredVote};
 use parking_lot::Mutex;
 use std::io;
 use std::time::Duration;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 /// File with the id of the missing entry.
 const FILE: &str = "reverted";
 /// Longest wait for a leader's first heartbeat, also with the slow timing.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait after a start for a voter that may have the longest log. A stall of the longest election
+/// time-out fits into it.
+const DOUBT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Reasons for not voting, which clients of this manager receive too.
 const REVERTED: &str = "this manager's data is older than what it had before: a backup or a snapshot of the machine was restored. It takes part again once the leader has sent the rest";
+const STARTED: &str = "this manager has just started, and waits up to 20 seconds for another one that may have newer changes";
 const COPIED: &str = "this manager's data is a copy, which may lack acknowledged changes. It votes again once a leader or all other managers have answered. If the others are lost for good, run \"wsw swarm init --force-new-cluster\". If the copy is known to be current, delete raft/origin in the data root and restart the daemon";
 
 /// Reversion state of this manager's log.
@@ -45,6 +53,22 @@ struct Lack {
     /// The log is a copy, and what it lacks is not known yet.
     is_unknown: bool,
     missing: Option<StoredId>,
+    doubt: Option<Doubt>,
+}
+
+/// The time after a start in which no leader has been heard. It is not stored: the longest log may end
+/// with entries that nobody has acknowledged.
+#[derive(Clone, Copy)]
+struct Doubt {
+    until: Instant,
+    /// End of the longest log, once the voters have answered.
+    longest: Option<StoredId>,
+}
+
+impl Doubt {
+    fn refuses(self, last: Option<StoredId>) -> bool {
+        Instant::now() < self.until && (self.longest.is_none() || last < self.longest)
+    }
 }
 
 impl Lack {
@@ -79,6 +103,10 @@ impl Reversion {
         *self.lack.lock() = Lack {
             is_unknown,
             missing,
+            doubt: Some(Doubt {
+                until: Instant::now() + DOUBT_TIMEOUT,
+                longest: None,
+            }),
         };
         self.compared.set(false);
         Ok(())
@@ -100,7 +128,26 @@ impl Reversion {
         if lack.is_unknown {
             return Some(COPIED);
         }
-        (last < lack.missing).then_some(REVERTED)
+        let is_doubted = lack.doubt.is_some_and(|doubt| doubt.refuses(last));
+        ((last < lack.missing).then_some(REVERTED)).or(is_doubted.then_some(STARTED))
+    }
+
+    /// Reports whether the doubt of a start has not been settled yet, even if its time is over.
+    pub fn is_in_doubt(&self) -> bool {
+        self.lack.lock().doubt.is_some()
+    }
+
+    /// Ends a doubt whose time is over.
+    pub fn expire(&self) {
+        (self.lack.lock().doubt).take_if(|doubt| doubt.until <= Instant::now());
+    }
+
+    /// Handles the last entries of this log and of the longest one among the voters that are thought to
+    /// run.
+    pub fn heard(&self, own: Option<StoredId>, longest: Option<StoredId>) {
+        let mut lack = self.lack.lock();
+        let doubt = lack.doubt.filter(|_| own < longest);
+        lack.doubt = doubt.map(|doubt| Doubt { longest, ..doubt });
     }
 
     /// Waits until a heartbeat was compared with the log. Returns false if none arrives in time.
@@ -121,6 +168,7 @@ impl Reversion {
         has: bool,
     ) {
         let mut lack = self.lack.lock();
+        lack.doubt = None;
         let mut missing = lack.missing;
         if !has {
             if missing.is_none() {
@@ -186,6 +234,7 @@ mod tests {
         ] {
             reversion.heartbeat(&at, LEADER, known, true);
             reversion.load(&at).unwrap();
+            reversion.heard(None, None);
             assert_eq!(reversion.refusal(Some(StoredId(9, 9, 99))), refusal);
         }
     }
@@ -196,10 +245,31 @@ mod tests {
         let [short, long] = [40, 41].map(|index| Some(StoredId(3, 1, index)));
         reversion.surveyed(&at, short, long);
         reversion.load(&at).unwrap();
+        reversion.heard(short, short);
         assert!(reversion.is_behind());
         let refusals = [short, long].map(|last| reversion.refusal(last));
         assert_eq!(refusals, [Some(REVERTED), None]);
         reversion.surveyed(&at, long, Some(StoredId(3, 1, 50)));
+        assert!(!reversion.is_behind());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_start_the_longest_log_wins_or_the_time_runs_out() {
+        let directory = tempfile::tempdir().unwrap();
+        let at = Directory::of_machine(directory.path().to_owned(), DataKey::generate(1).unwrap());
+        let [short, long] = [40, 41].map(|index| Some(StoredId(3, 1, index)));
+        let reversion = Reversion::default();
+        let refusals = || [short, long].map(|last| reversion.refusal(last));
+
+        reversion.load(&at).unwrap();
+        assert_eq!(refusals(), [Some(STARTED); 2]);
+        reversion.heard(short, long);
+        assert_eq!(refusals(), [Some(STARTED), None]);
+        tokio::time::advance(DOUBT_TIMEOUT).await;
+        assert_eq!(refusals(), [None; 2]);
+
+        reversion.load(&at).unwrap();
+        reversion.heard(long, short);
         assert!(!reversion.is_behind());
     }
 

@@ -12,6 +12,8 @@ use wsw_manager::raft::wire::{PeerRequest, Reply};
 
 /// Virtual time that suffices for an election.
 const ELECTION_PERIOD: Duration = Duration::from_secs(10);
+/// Longer than a manager waits for the others after its start.
+const LONG_ABSENCE: Duration = Duration::from_secs(30);
 /// Time within which a manager that differs is noticed.
 const NOTICE_TIMEOUT: Duration = Duration::from_secs(60);
 /// More calls of the disk than the replacement of a state takes.
@@ -54,8 +56,8 @@ fn are_equal(small: &SmallCluster) -> bool {
 }
 
 /// Hosts 0 and 1 acknowledge a write. Host 0, the leader, then returns without it, and meets host 2,
-/// which never had it, before host 1.
-async fn restore_the_leader(how: Restore) -> Result<SmallCluster, String> {
+/// which never had it, before host 1 ends its `absence`.
+async fn restore_the_leader(how: Restore, absence: Duration) -> Result<SmallCluster, String> {
     let small = SmallCluster::with_managers(3, None).await?;
     let hosts = &small.world.hosts;
     set_label(&small, "1").await?;
@@ -71,7 +73,7 @@ async fn restore_the_leader(how: Restore) -> Result<SmallCluster, String> {
     hosts[0].restore(how);
     hosts[0].start();
     hosts[2].start();
-    sleep(ELECTION_PERIOD).await;
+    sleep(absence).await;
     small.isolate(1, false);
     sleep(ELECTION_PERIOD).await;
     Ok(small)
@@ -80,7 +82,7 @@ async fn restore_the_leader(how: Restore) -> Result<SmallCluster, String> {
 #[test]
 fn copy_of_the_leader_loses_no_write() {
     play(async {
-        let mut small = restore_the_leader(Restore::Files).await?;
+        let mut small = restore_the_leader(Restore::Files, LONG_ABSENCE).await?;
         for host in 0..3 {
             assert_eq!(label(&small, host).await?, "2");
         }
@@ -90,9 +92,21 @@ fn copy_of_the_leader_loses_no_write() {
 }
 
 #[test]
+fn snapshot_of_the_leader_waits_for_a_slow_manager() {
+    play(async {
+        let small = restore_the_leader(Restore::Machine, ELECTION_PERIOD).await?;
+        for host in 0..3 {
+            assert_eq!(label(&small, host).await?, "2");
+        }
+        until("equal states", || are_equal(&small)).await
+    })
+    .unwrap();
+}
+
+#[test]
 fn manager_reports_entries_that_a_leader_lacks() {
     play(async {
-        let small = restore_the_leader(Restore::Machine).await?;
+        let small = restore_the_leader(Restore::Machine, LONG_ABSENCE).await?;
         for host in 0..3 {
             assert_eq!(label(&small, host).await?, "1");
         }
