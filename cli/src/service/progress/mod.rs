@@ -86,6 +86,9 @@ async fn follow(
     loop {
         let asked = Instant::now();
         let service: Service = client.get(&path, &[]).await?;
+        if wsw_api::service_labels::is_stopped(service.spec().labels()) {
+            return Ok(());
+        }
         if updater.is_none() {
             updater = Some(view::Updater::of(&service)?);
         }
