@@ -61,6 +61,14 @@ fn new_functions_work() {
         );
     }
 
+    let blobs = std::fs::read_dir(node.data_root().join("images/blobs/sha256")).unwrap();
+    let blobs = blobs.map(|it| it.unwrap().path());
+    let layer = blobs.max_by_key(|it| it.metadata().unwrap().len()).unwrap();
+    let whole = std::fs::read(&layer).unwrap();
+    std::fs::write(&layer, &whole[..whole.len() / 2]).unwrap();
+    docker("build -o type=oci,dest=../short.tar .").failed();
+    std::fs::write(&layer, whole).unwrap();
+
     let cache = || docker("buildx du --format {{.ID}}").ok();
     let before = cache();
     docker("buildx prune -af --max-used-space 10GB").ok();

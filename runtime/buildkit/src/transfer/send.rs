@@ -8,7 +8,7 @@ use crate::grpc::{Channel, Code, Status, encode};
 use crate::messages::session::{Packet, Piece, Stat};
 use crate::{Files, ImageArchive};
 use bytes::{Bytes, BytesMut};
-use futures_util::{Stream, StreamExt, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::HeaderMap;
 use rustix::fs::{FileType, Mode, OFlags, openat};
 use std::ffi::OsString;
@@ -18,8 +18,7 @@ use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::pin::pin;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -59,35 +58,47 @@ pub async fn send_archive(channel: &Channel, files: Files) -> Result<u64, Status
         drop(out);
         Ok(bytes)
     });
-    let sent = async {
-        let frames = ReceiverStream::new(queue);
-        let mut answers = channel.stream(FILE_SEND, HeaderMap::new(), frames).await?;
-        while answers.next::<Piece>().await?.is_some() {}
-        Ok(())
-    };
-    join(sent.await, packing).await
+    join(send_all(channel, queue).await, packing).await
 }
 
 /// Sends the archive of an image. Returns its size.
 pub async fn send_image(channel: &Channel, archive: ImageArchive) -> Result<u64, Status> {
-    let size = Arc::new(AtomicU64::new(0));
-    let sent = size.clone();
-    let frames = pieces(archive).inspect(move |frame| {
-        sent.fetch_add(frame.len() as u64, Relaxed);
+    let (frames, queue) = mpsc::channel(QUEUE);
+    let reading = tokio::spawn(async move {
+        let (mut pieces, mut bytes) = (pin!(try_pieces(archive)), 0);
+        while let Some(frame) = pieces.try_next().await? {
+            bytes += frame.len() as u64;
+            frames
+                .send(frame)
+                .await
+                .map_err(|_| io::ErrorKind::BrokenPipe)?;
+        }
+        Ok(bytes)
     });
-    let mut answers = channel.stream(FILE_SEND, HeaderMap::new(), frames).await?;
-    while answers.next::<Piece>().await?.is_some() {}
-    Ok(size.load(Relaxed))
+    join(send_all(channel, queue).await, reading).await
 }
 
-/// Encodes everything that is read as messages.
-pub fn pieces(reader: impl AsyncRead + Unpin + Send) -> impl Stream<Item = Bytes> + Send {
-    stream::unfold(reader, |mut reader| async move {
+async fn send_all(channel: &Channel, queue: mpsc::Receiver<Bytes>) -> Result<(), Status> {
+    let frames = ReceiverStream::new(queue);
+    let mut answers = channel.stream(FILE_SEND, HeaderMap::new(), frames).await?;
+    while answers.next::<Piece>().await?.is_some() {}
+    Ok(())
+}
+
+fn try_pieces(
+    reader: impl AsyncRead + Unpin + Send,
+) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    stream::try_unfold(reader, |mut reader| async move {
         let mut data = BytesMut::with_capacity(PIECE);
-        let read = reader.read_buf(&mut data).await.unwrap_or_default();
+        let read = reader.read_buf(&mut data).await?;
         let data = data.freeze();
-        (read > 0).then(|| (encode(&Piece { data }), reader))
+        Ok((read > 0).then(|| (encode(&Piece { data }), reader)))
     })
+}
+
+/// Encodes the bytes of a connection as messages. Its failure ends them, as its end does.
+pub fn pieces(connection: impl AsyncRead + Unpin + Send) -> impl Stream<Item = Bytes> + Send {
+    try_pieces(connection).filter_map(|piece| std::future::ready(piece.ok()))
 }
 
 /// Sends all files to a directory of the client. Returns the size of their content.

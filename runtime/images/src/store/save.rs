@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
-use tokio::io::{AsyncRead, DuplexStream};
-use tokio_util::io::SyncIoBridge;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio_util::io::{StreamReader, SyncIoBridge};
 use wsw_api::reference::{Reference, familiar};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::Platform;
@@ -85,7 +85,7 @@ impl Images {
     async fn archive(
         &self,
         wanted: BTreeMap<String, Vec<String>>,
-    ) -> wsw_api::Result<DuplexStream> {
+    ) -> wsw_api::Result<impl AsyncRead + Send + use<>> {
         let (index, blobs) = (self.snapshot(), self.blobs().clone());
         let plan = files::blocking(move || {
             let mut plan = Plan {
@@ -121,12 +121,13 @@ impl Images {
         let bridge = SyncIoBridge::new(writer);
         // Dropping the writer closes the stream. If the client disconnects, the thread exits with a
         // broken pipe.
-        tokio::task::spawn_blocking(move || {
-            if let Err(error) = plan.write(bridge) {
-                tracing::debug!(%error, "export of images interrupted");
-            }
-        });
-        Ok(reader)
+        let writing = tokio::task::spawn_blocking(move || plan.write(bridge));
+        let outcome = async { writing.await?.map(|()| bytes::Bytes::new()) };
+        Ok(
+            reader.chain(StreamReader::new(Box::pin(futures_util::stream::once(
+                outcome,
+            )))),
+        )
     }
 }
 
@@ -153,6 +154,13 @@ fn path(digest: &str) -> String {
 impl Plan {
     fn image(&mut self, digest: &str, bytes: &[u8], names: &[String]) -> Result<()> {
         let manifest: ImageManifest = parse(bytes, "manifest")?;
+        for part in manifest.layers().iter().chain([manifest.config()]) {
+            let stored = self.blobs.get(part.digest().as_ref());
+            if let Some((_, size, _)) = stored.filter(|(_, size, _)| *size < part.size()) {
+                let why = io::Error::other(format!("it has {size} of {} bytes", part.size()));
+                return Err(Error::io(format_args!("read blob {}", part.digest()), &why));
+            }
+        }
         let media = manifest
             .media_type()
             .as_ref()
