@@ -187,6 +187,11 @@ impl Tasks {
                     && (has_hooks || adopted.controller.health_check().is_some()) =>
             {
                 self.board.started(adopted.task, started.at);
+                // The stored status may be an earlier one, in which the container would take no command.
+                if known.state < TaskState::Starting {
+                    let status = TaskStatus::new(TaskState::Starting, clock::now(), "starting");
+                    self.board.post(adopted.task, status);
+                }
                 TaskState::Starting
             }
             AdoptedState::Running(started) => {
