@@ -8,15 +8,19 @@
 use anyhow::{Context, Result, bail};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{ErrorKind, Read, Write};
+use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 use wsw_archive::{AtomicFile, Durability};
 use wsw_settings::Paths;
 
 /// Version of the directory's layout that this build writes and the newest that it reads. It is
 /// raised whenever the previous release would misread a record or could not take over from the shims.
 const FORMAT: u32 = 3;
+/// Wait for the lock of a daemon that has died. A child that it was starting has the lock until it runs its program.
+const INHERITED_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 /// File in a data root that had format 1, whose versions left published ports to the firewall.
 pub(crate) const FROM_FORMAT_1: &str = "from-format-1";
 /// Entries of the data root and of the exec root that 0.1.0 and 0.2.0 left open to other users.
@@ -90,14 +94,18 @@ fn lock(root: &Path) -> Result<Lock> {
         .mode(0o600)
         .open(&path)
         .with_context(|| format!("cannot open {}", path.display()))?;
-    if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        let mut holder = String::new();
-        let _ = file.read_to_string(&mut holder);
-        bail!(
-            "data root {} is in use by another wsw daemon (pid {}): stop it, or use another --data-root",
-            root.display(),
-            holder.trim()
-        );
+    let deadline = Instant::now() + INHERITED_LOCK_TIMEOUT;
+    while flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        let holder = fs::read_to_string(&path).unwrap_or_default();
+        let holder = holder.trim();
+        let is_running = Path::new("/proc").join(holder).join("exe").exists();
+        if is_running || Instant::now() >= deadline {
+            bail!(
+                "data root {} is in use by another wsw daemon (pid {holder}): stop it, or use another --data-root",
+                root.display(),
+            );
+        }
+        std::thread::sleep(LOCK_INTERVAL);
     }
     file.set_len(0)?;
     // It is only for the message above, and the disk may be full.
@@ -204,6 +212,19 @@ mod tests {
             assert_eq!(raised, format!("{FORMAT}\n"));
             assert_eq!(dir.path().join(FROM_FORMAT_1).exists(), is_marked);
         }
+    }
+
+    #[test]
+    fn waits_for_the_child_of_a_dead_daemon() {
+        let dir = tempfile::tempdir().unwrap();
+        let Lock(inherited) = lock(dir.path()).unwrap();
+        fs::write(dir.path().join("lock"), u32::MAX.to_string()).unwrap();
+        let mut command = std::process::Command::new("sleep");
+        let mut child = command.arg("0.2").stdin(inherited).spawn().unwrap();
+        drop(command);
+
+        lock(dir.path()).unwrap();
+        child.wait().unwrap();
     }
 
     #[test]
