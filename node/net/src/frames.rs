@@ -63,9 +63,10 @@ impl<T: Serialize> FrameSender<T> {
         self.stream
     }
 
-    /// Finishes the stream and waits until the peer has received everything.
+    /// Finishes the stream, and waits until the peer has received everything or wants no more. A receiver stops
+    /// reading when it has the frames that it expects, which may be before the end of the stream arrives.
     pub async fn finish(self) -> Result<(), Error> {
-        self.stream.finish().await
+        self.stream.end().await.map(drop)
     }
 }
 

@@ -48,16 +48,21 @@ impl SendStream {
     }
 
     /// Finishes the stream cleanly and waits until the peer has received everything.
-    pub async fn finish(mut self) -> Result<(), Error> {
+    pub async fn finish(self) -> Result<(), Error> {
+        match self.end().await? {
+            None => Ok(()),
+            Some(_) => Err(Error::Lost("the other side stopped reading".into())),
+        }
+    }
+
+    /// Finishes the stream. Returns the code of a peer that has stopped reading before it acknowledged the end.
+    pub(crate) async fn end(mut self) -> Result<Option<quinn::VarInt>, Error> {
         self.finished = true;
         self.inner
             .finish()
             .map_err(|_| Error::Lost("the stream was closed".into()))?;
-        match self.inner.stopped().await {
-            Ok(None) => Ok(()),
-            Ok(Some(_)) => Err(Error::Lost("the other side stopped reading".into())),
-            Err(error) => Err(Error::Lost(error.to_string())),
-        }
+        let stopped = self.inner.stopped().await;
+        stopped.map_err(|error| Error::Lost(error.to_string()))
     }
 }
 
