@@ -76,12 +76,15 @@ stop_nodes() {
 } >/dev/null 2>&1
 
 # Prints the requests a second of 16 keep-alive connections; fails if a request does.
-request_rate() { # SIDE PORT
+load() { # NODE ARGUMENT OF WRK…
+  inside "$1" wrk -t 1 -c 16 -d "$seconds" "${@:2}" |
+    awk '/Non-2xx|Socket errors/ { print > "/dev/stderr"; exit 1 } /^Requests.sec/ { print $2 }'
+}
+request_rate() { # SIDE PORT [PATH]
   local node=${manager_of[$1]} port=$2
   [ "$1" != wasmtime ] || port=$((port + 1))
   await inside "$node" curl -fs --noproxy '*' "http://10.78.0.$node:$port/"
-  inside "$node" wrk -t 1 -c 16 -d "$seconds" "http://10.78.0.$node:$port/" |
-    awk '/Non-2xx|Socket errors/ { print > "/dev/stderr"; exit 1 } /^Requests.sec/ { print $2 }'
+  load "$node" "http://10.78.0.$node:$port/${3:-}"
 }
 
 compare_guest() { # WASI_VERSION GUEST PORT [FLAG OF WASMTIME…]
@@ -138,6 +141,30 @@ measure_density() {
   find_wasmtime
   beside wasmtime
   compare 'memory for each of 5,000 WebAssembly tasks' KiB task_memory 5000
+}
+
+# etcd has no increment, so it only puts a value, which is less than a read and a swap.
+write_rate() { # SIDE
+  [ "$1" = etcd ] || { request_rate "$1" 8040 count/visits && return; }
+  await inside 1 curl -fs --noproxy '*' http://127.0.0.1:2379/health
+  load 1 -s "$base/put.lua" http://127.0.0.1:2379/v3/kv/put
+}
+
+measure_keyvalue() {
+  local build etcd=$cache/etcd/etcd guest=$root/guest-examples/target/wasm32-wasip2/release/hello_service.wasm
+  "$root/scripts/guests"
+  start_swarms 1 etcd
+  for build in "${builds[@]}"; do
+    at "${manager_of[$build]}" service create -q --name counter -p 8040:80 --container-label wsw.wasm.keyvalue=values "$guest" >/dev/null
+  done
+  if has_peers; then
+    # Only unpacked: its package would start a service.
+    [ -x "$etcd" ] || fetch_files etcd bookworm etcd-server usr/bin/etcd
+    note_version etcd "$etcd" --version
+    echo 'wrk.method, wrk.body = "POST", [[{"key": "dmlzaXRz", "value": "MQ=="}]]' >"$base/put.lua"
+    start_peer etcd "/run/netns/$switch-1" "$etcd" --data-dir "$base/etcd"
+  fi
+  compare 'synced increments of a key-value store in a volume, 16 connections' requests/s write_rate
 }
 
 measure_wasm() {
