@@ -5,6 +5,7 @@
 //! request, a promotion begins only if all of them are protected.
 
 use super::emit::Piece;
+use super::groups::Groups;
 use super::loops::Input;
 use super::moves::{arrive, home_trouble, piece, put};
 use super::protection::is_protected;
@@ -139,5 +140,17 @@ fn advance(view: &Store, first: &VolumeClaim, standby: &Standby, now: Time) -> V
         }))
     };
     let changes: Option<Vec<Change>> = all.iter().map(promote).collect();
-    changes.unwrap_or_default()
+    let with_reserved = |changes: Vec<Change>| [changes, follow(view, first, standby)].concat();
+    changes.map(with_reserved).unwrap_or_default()
+}
+
+/// Gives the standby the volumes of the same tasks that are only reserved. They have no data, and would keep the tasks
+/// on the old home.
+fn follow(view: &Store, first: &VolumeClaim, standby: &Standby) -> Vec<Change> {
+    let group = Groups::new(view).of(first);
+    let reserved = (group.claims.values()).filter(|it| it.state == ClaimState::Reserved);
+    let rehome = |claim: &mut VolumeClaim| {
+        (claim.node, claim.state) = (standby.node, ClaimState::Unconfirmed);
+    };
+    reserved.map(|claim| put(claim, rehome)).collect()
 }

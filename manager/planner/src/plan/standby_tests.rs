@@ -406,48 +406,86 @@ fn a_standby_keeps_its_copy_while_it_lacks_something() {
     assert_eq!((again.id(), again.obstacle), (standby, None));
 }
 
+/// Changes the service `db`, unless that is refused.
+fn try_update(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
+    let old = world.store.service_by_name("db").unwrap();
+    let mut spec = Box::new(ServiceSpec::clone(&old.spec));
+    change(&mut spec);
+    let _ = world.write(Write::UpdateService {
+        id: old.id,
+        version: old.meta.version,
+        spec,
+        rollback: wsw_api::control::Rollback::No,
+        is_scaling: false,
+    });
+}
+
+fn exclude_standby(spec: &mut ServiceSpec) {
+    spec.task.placement.constraints = vec![format!("node.id!={}", node_id(2))];
+}
+
+fn create_tool(world: &mut World, change: impl FnOnce(&mut ServiceSpec)) {
+    let mut spec = Box::new(with_volume("tool", 1, "data"));
+    change(&mut spec);
+    let _ = world.write(Write::CreateService { spec });
+}
+
+/// What may happen between the protection of a volume and the failure of its home.
+const EDITS: [fn(&mut World); 12] = [
+    |_| {},
+    |world| set_availability(world, 2, Availability::Drain),
+    |world| set_availability(world, 2, Availability::Pause),
+    |world| set_availability(world, 2, Availability::Active),
+    |world| set_state(world, 2, NodeState::Down),
+    |world| lack(world, 2, Ability::Firewall),
+    |world| try_update(world, exclude_standby),
+    |world| try_update(world, |spec| label(spec, FAILOVER, "off")),
+    |world| try_update(world, |spec| spec.task.host_network = true),
+    |world| {
+        try_update(world, |spec| {
+            let later = with_volume("db", 1, "later")
+                .task
+                .container
+                .mounts
+                .remove(0);
+            let target = "/later".into();
+            (spec.task.container.mounts).push(Mount { target, ..later });
+        })
+    },
+    |world| create_tool(world, |_| {}),
+    |world| create_tool(world, exclude_standby),
+];
+
 #[test]
 fn protected_means_that_the_standby_would_take_over() {
-    type Edit = fn(&mut World, ServiceId);
-    let changes: [(bool, Edit); 4] = [
-        (true, |_, _| {}),
-        (true, |world, id| {
-            world.update(id, |spec| {
-                let mounts = &mut spec.task.container.mounts;
-                let (source, target) = ("later".into(), "/later".into());
-                mounts.push(Mount {
-                    source,
-                    target,
-                    ..mounts[0].clone()
-                });
-            });
-        }),
-        (false, |world, _| {
-            set_availability(world, 2, Availability::Drain)
-        }),
-        (false, |world, id| {
-            world.update(id, |spec| label(spec, FAILOVER, "off"))
-        }),
-    ];
-    for (expected, change) in changes {
-        let (mut world, id) = replicated();
-        ask(&mut world, 1, &BOTH, Request::Protect);
-        // The home has failed, and the leader does not know that yet.
-        world.node_status(1, NodeState::Unknown);
-        change(&mut world, id);
-        world.settle();
-        let is_listed = super::protection::is_protected(
-            &world.store,
-            world.store.volume_claim("data").unwrap(),
-        );
+    let (mut listed, mut states) = (0, 0);
+    let pairs = (0..EDITS.len()).flat_map(|one| (0..EDITS.len()).map(move |two| [one, two]));
+    // The home has failed before or after the edits, and the leader does not know that yet.
+    for (edits, is_silent) in pairs.flat_map(|it| [(it, false), (it, true)]) {
+        let (mut world, id) = protected();
+        if is_silent {
+            world.node_status(1, NodeState::Unknown);
+        }
+        for edit in edits {
+            EDITS[edit](&mut world);
+            world.settle();
+        }
+        let claim = world.store.volume_claim("data").unwrap();
+        let is_listed = super::protection::is_protected(&world.store, claim);
 
-        world.node_status(1, NodeState::Down);
-        world.settle();
+        set_state(&mut world, 1, NodeState::Down);
+        ask(&mut world, 2, &BOTH, Request::Expire(Time(7)));
+        let has_moved = wanted(&world, id).contains("n2 running");
         assert_eq!(
-            (is_listed, state(&world, "data").protection.is_promoting()),
-            (expected, expected)
+            is_listed,
+            has_moved,
+            "{edits:?}, {is_silent}: {}",
+            world.show(id)
         );
+        (listed, states) = (listed + u32::from(is_listed), states + 1);
     }
+    println!("{listed} of {states} states are protected");
+    assert!(0 < listed && listed < states);
 }
 
 #[test]
