@@ -36,6 +36,17 @@ fn uses(spec: Option<&Arc<ServiceSpec>>) -> Vec<Use> {
     spec.map(|spec| kept::uses(spec)).unwrap_or_default()
 }
 
+/// Returns what only the tasks write to that an update has not reached, as on a node that was down during the last
+/// release.
+fn given_earlier(view: &Store, name: &str, gets: &[Use]) -> Vec<Use> {
+    let service = view.service_by_name(name).into_iter();
+    let templates = service.flat_map(|it| view.stored_templates(it.id));
+    let had = templates.flat_map(|it| data::uses(&it.spec.container, &it.annotations.labels));
+    let mut all = given(&Vec::from_iter(had), gets);
+    all.retain(|it| has_writer(view, name, std::slice::from_ref(it)));
+    all
+}
+
 /// Returns what a service writes to now, and not at the end.
 fn given(had: &[Use], gets: &[Use]) -> Vec<Use> {
     let is_kept = |it: &Use| (gets.iter()).any(|own| own.writes && own.data.overlaps(&it.data));
@@ -56,6 +67,7 @@ impl<'a> Handover<'a> {
             let (new, old) = (part.spec.as_ref(), part.before.as_ref());
             let (from, to, is_written) = match (part.step, is_back) {
                 (Step::Waiting, false) => (current, new, false),
+                (Step::Unchanged, false) => (None, new, true),
                 (Step::Applied(_), false) => (old, new, true),
                 (Step::Applied(_), true) => (new, old, false),
                 (Step::Reverted(_), true) => (new, old, true),
@@ -65,7 +77,10 @@ impl<'a> Handover<'a> {
             // A replaced service has exited before any other is written.
             let from = from.filter(|_| !part.is_replaced);
             let (had, gets) = (uses(from), uses(to));
-            let given = given(&had, &gets);
+            let mut given = given(&had, &gets);
+            if !is_back && !part.is_replaced {
+                given.extend(given_earlier(view, &part.name, &gets));
+            }
             let may_start =
                 !is_written && current.is_some_and(|it| !is_stopped(&it.annotations.labels));
             if !given.is_empty() && (may_start || has_writer(view, &part.name, &given)) {

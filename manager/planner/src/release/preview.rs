@@ -10,6 +10,7 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::{Entry, Outcome};
 use wsw_api::error::{Error, Result};
+use wsw_api::object::UpdateState;
 use wsw_api::registry::AuthFrom;
 use wsw_api::release::{MAX_RELEASE_SERVICES, Part, Release, Step};
 use wsw_api::time::Time;
@@ -97,6 +98,18 @@ pub(super) fn order<'a>(
     let mut left: BTreeMap<&str, &Part> =
         changed.map(|part| (part.name.as_str(), &**part)).collect();
     let handover = Handover::new(view, parts, false);
+    // Nothing in the release would end the old tasks of an update that is paused.
+    let is_paused = |giver: &Part| {
+        let status = view
+            .service_by_name(&giver.name)
+            .and_then(|it| it.update_status.as_ref());
+        let states = [UpdateState::Paused, UpdateState::RollbackPaused];
+        giver.step == Step::Unchanged && status.is_some_and(|it| states.contains(&it.state))
+    };
+    if let Some((taker, giver, data)) = handover.waits().find(|it| is_paused(it.1)) {
+        return Err((taker.to_owned(), giver.name.clone(), data.clone()));
+    }
+
     let mut all = Vec::new();
     while !left.is_empty() {
         let giver = |part: &Part| {

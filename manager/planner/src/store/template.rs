@@ -10,6 +10,12 @@ use wsw_api::id::{PayloadId, ServiceId};
 use wsw_api::object::{Service, Template};
 
 impl Store {
+    /// Returns the templates that a service or one of its tasks still names.
+    pub(crate) fn stored_templates(&self, id: ServiceId) -> impl Iterator<Item = &Arc<Template>> {
+        let rows = self.templates.range((id, 0)..=(id, u64::MAX));
+        rows.map(|(_, row)| &row.template)
+    }
+
     /// Adds a template; one that exists stays as it is.
     pub(super) fn put_template(&mut self, template: &Arc<Template>) {
         let key = (template.service, template.version);

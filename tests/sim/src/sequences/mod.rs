@@ -25,6 +25,8 @@ use wsw_test_support::size::sized;
 
 /// Commands of a sequence after its first deploy.
 const LENGTH: usize = 10;
+/// Seeds with rare crossings. In this one a release hands a volume over while an earlier update waits for a node.
+const RARE_SEEDS: [u64; 1] = [19_110];
 /// Failures that are printed with their commands.
 const MAX_SHOWN: usize = 5;
 /// Seeds in which an injected bug has to be found.
@@ -139,7 +141,7 @@ fn commands_lose_no_data() {
     let first = number("WSW_SIM_FIRST").unwrap_or(1);
     let count = number("WSW_SIM_SEQUENCES").unwrap_or(sized(300, 100_000));
     let (mut tally, mut failures) = (Tally::new(), 0);
-    for seed in first..first + count {
+    for seed in (first..first + count).chain(RARE_SEEDS) {
         if let Err(report) = play(seed, None, false, &mut tally) {
             failures += 1;
             let last = report.lines().last().filter(|_| failures > MAX_SHOWN);
