@@ -131,6 +131,8 @@ pub enum Feature {
     Goodbyes,
     /// Pauses that grow, backups of the state after a change of claims, and old copies that a restore keeps.
     SafeBackups,
+    /// The time at which a service has got its images.
+    ImageTimes,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -168,6 +170,7 @@ impl Feature {
             Self::Owners
             | Self::Goodbyes
             | Self::SafeBackups
+            | Self::ImageTimes
             | Self::BoundCredentials
             | Self::RepositoryKeys
             | Self::Suspensions => 13,

@@ -234,6 +234,9 @@ pub struct Service {
     /// Virtual IP in each network of the service; none with `--endpoint-mode dnsrr`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub vips: Vec<NetworkAddress>,
+    /// Time at which it has got its images; none below the level of [`ImageTimes`](crate::feature::Feature::ImageTimes).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub images_since: Option<Time>,
 }
 
 /// Iteration of a job: each update begins a new one.

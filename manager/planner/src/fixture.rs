@@ -316,3 +316,10 @@ impl World {
         text
     }
 }
+
+/// Returns the snapshot of a store after a way through its stored form.
+pub fn stored(store: &Store) -> crate::store::Snapshot {
+    let (mut bytes, snapshot) = (Vec::new(), store.to_snapshot());
+    store.encoding().write(&mut bytes, &snapshot).unwrap();
+    crate::encoding::from_slice(&bytes).unwrap()
+}

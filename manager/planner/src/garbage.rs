@@ -327,6 +327,7 @@ fn garbage_change() -> impl Strategy<Value = Change> {
                     last_execution: Time(1),
                 }),
                 vips: Vec::new(),
+                images_since: None,
             }))
         });
     let template = (small(), small()).prop_map(|(id, version)| {

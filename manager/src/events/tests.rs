@@ -117,6 +117,7 @@ fn service(id: ServiceId) -> Service {
         pending_delete: false,
         job: None,
         vips: Vec::new(),
+        images_since: None,
     }
 }
 

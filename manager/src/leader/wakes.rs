@@ -161,6 +161,7 @@ impl Desk {
             pending_delete: false,
             job: None,
             vips: Vec::new(),
+            images_since: None,
         }))]);
     }
 

@@ -202,15 +202,8 @@ impl Node {
         for service in view.services() {
             let images = host_labels::images(&service.spec.task.container).into_iter();
             for image in images.filter(|it| Reference::parse(it).is_ok_and(|it| is_other(&it))) {
-                // Scaling changes a service, too.
-                let tasks = view
-                    .tasks_of_service(&service.id)
-                    .filter(|it| it.template == service.template);
-                let since = tasks
-                    .map(|it| it.meta.created_at)
-                    .fold(service.meta.updated_at, Time::min);
                 let changed_at = others.entry(image).or_default();
-                *changed_at = since.max(*changed_at);
+                *changed_at = view.images_since(service).max(*changed_at);
             }
         }
         others
@@ -234,9 +227,11 @@ impl Node {
             Ok(Err(error)) if here.is_none() => self.current_of_peers(reference).await.ok_or(error),
             Ok(answer) => answer,
         };
+        // A service that has a digest would lose it, and with it the proof of which image is the later one.
+        let is_pinned = || !self.other_running_images(reference, "").is_empty();
         match (answer, here) {
             (Err(error), Some(found))
-                if (error.class == Class::Unavailable || found.is_local())
+                if (error.class == Class::Unavailable || found.is_local() || is_pinned())
                     && self.is_current_here(reference) =>
             {
                 tracing::warn!(reference, %error, "the registry does not answer; using the local image");

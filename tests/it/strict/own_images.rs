@@ -172,6 +172,54 @@ fn an_image_that_is_never_pulled_stays() {
 }
 
 #[test]
+fn a_later_image_counts_although_the_service_has_changed_since() {
+    require!(Registry::PROGRAM);
+    let (managers, registry) = (Managers::of(2), Registry::start());
+    let (first, second) = (&managers.nodes[0], &managers.nodes[1]);
+    let tag = format!("{}/app:1", registry.host());
+    let push = |name: &str| {
+        let image = load(first, &tag, name);
+        first.line(&format!("push -q {tag}")).ok();
+        image
+    };
+    let older = push("tick");
+    first
+        .line(&format!("service create -d --replicas 0 --name app {tag}"))
+        .ok();
+    let newer = push("sum");
+    first.line("service update -d --label-add a=b app").ok();
+    drop(registry);
+
+    let update = format!("service update -d --image {tag} app");
+    second.line(&update).ok();
+    assert_eq!(image_of(second, "app"), newer);
+
+    // The tag may have gone back too.
+    second.line("service rollback -d app").ok();
+    let refusal = first.line(&update).failed();
+    assert!(refusal.contains("add the digest"), "{refusal}");
+    assert_eq!(image_of(first, "app"), older);
+}
+
+#[test]
+fn a_service_keeps_its_digest_when_the_registry_denies_the_tag() {
+    require!(Registry::PROGRAM);
+    let (node, registry) = (Node::swarm(), Registry::start());
+    let tag = format!("{}/app:1", registry.host());
+    let pulled = registry.artifact("app", "1", &guest("tick"));
+    let digest = pulled["digest"].as_str().unwrap();
+    node.line(&format!("pull {tag}")).ok();
+    node.line(&format!("service create -d --replicas 0 --name app {tag}"))
+        .ok();
+
+    let manifest = format!("/v2/app/manifests/{digest}");
+    registry.ask("DELETE", &manifest, "", &[]).unwrap();
+    node.line(&format!("service update -d --image {tag} app"))
+        .ok();
+    assert_eq!(image_of(&node, "app"), format!("{tag}@{digest}"));
+}
+
+#[test]
 fn a_failing_registry_brings_no_older_image_back() {
     require!(Registry::PROGRAM);
     let (managers, registry) = (Managers::of(2), Registry::start());

@@ -60,6 +60,7 @@ pub(super) fn create(
         pending_delete: false,
         job: None,
         vips: Vec::new(),
+        images_since: None,
     };
     let mut guards = vec![Guard::ServiceNameAbsent(name)];
     guards.extend(revision::guards(view, &service)?);

@@ -318,9 +318,11 @@ impl Store {
             service.pending_delete |= old.pending_delete;
             // Only `SetVips` changes them.
             service.vips.clone_from(&old.vips);
+            service.images_since = self.next_images_since(Some(&old), &service);
         } else {
             service.meta = self.stamp(None);
             service.vips = Vec::new();
+            service.images_since = self.next_images_since(None, &service);
         }
         if service.pending_delete {
             self.leave_images(&service);

@@ -21,6 +21,7 @@ mod differences;
 mod failures;
 mod gateway;
 mod guard;
+mod image_times;
 mod index;
 mod keyvalue;
 mod network;

@@ -129,7 +129,6 @@ mod tests {
     use super::*;
     use crate::fixture::scale::{follow_load, scale};
     use crate::fixture::{World, attachments, spec};
-    use crate::store::Snapshot;
     use wsw_api::control::Write;
     use wsw_api::entry::Change;
     use wsw_api::spec::EndpointMode;
@@ -199,7 +198,7 @@ mod tests {
         set(&mut world, id, scale(5, Time(1)));
         let bytes = rmp_serde::to_vec(&world.store.to_snapshot()).unwrap();
         assert_ne!(old.first(), bytes.first(), "a longer array");
-        let read: Snapshot = rmp_serde::from_slice(&bytes).unwrap();
+        let read = crate::fixture::stored(&world.store);
         let copy = Store::from_snapshot(read).unwrap();
         assert_eq!(copy.scale(&id), world.store.scale(&id));
         world.write(Write::RemoveService { id }).unwrap();

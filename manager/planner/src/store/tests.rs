@@ -298,8 +298,7 @@ fn snapshot_without_payloads_keeps_the_old_form() {
     let secret = world.create_secret("pw", "one", &[]);
     world.create_with("web", &[&secret]);
     assert_eq!(fields(&world), old + 1);
-    let bytes = rmp_serde::to_vec(&world.store.to_snapshot()).unwrap();
-    let read: Snapshot = rmp_serde::from_slice(&bytes).unwrap();
+    let read = crate::fixture::stored(&world.store);
     let copy = Store::from_snapshot(read).unwrap();
     copy.assert_consistent();
     assert_eq!(copy.payload_users(&secret.id), ["web"]);

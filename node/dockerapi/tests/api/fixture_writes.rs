@@ -185,6 +185,7 @@ impl Fixture {
             pending_delete: false,
             job,
             vips: Vec::new(),
+            images_since: None,
         };
         let tasks: Vec<_> = store.tasks_of_service(&id).collect();
         let gone = tasks

@@ -284,6 +284,7 @@ pub fn service() -> Service {
             last_execution: Time(8),
         }),
         vips: Vec::new(),
+        images_since: None,
     }
 }
 

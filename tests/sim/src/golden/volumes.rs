@@ -122,7 +122,7 @@ pub fn all() -> Vec<Form> {
     forms
 }
 
-/// Planned absences and paths, of the thirteenth feature level.
+/// Planned absences, paths and the times of images, of the thirteenth feature level.
 fn partings() -> Vec<Form> {
     use wsw_api::presence::Goodbye;
     use wsw_api::volume::lease::Request;
@@ -134,11 +134,16 @@ fn partings() -> Vec<Form> {
     let found = [Request::Refuse, Request::Inherit(Time(3))].map(|it| CopyState::Lease(5, it));
     let mut claim = claim(ClaimState::Confirmed);
     (claim.restored_over, claim.replication.has_last_changes) = (2, true);
+    let service = wsw_api::object::Service {
+        images_since: Some(Time(9)),
+        ..super::objects::service()
+    };
     let stored = How::Stored(Encoding::Numbered);
     vec![
         form(stored, "statuses.goodbyes", &statuses),
         form(stored, "reports.partings", &found),
         form(stored, "claims.partings", &claim),
+        form(stored, "services.images_since", &service),
     ]
 }
 

@@ -83,6 +83,7 @@ pub(super) fn service(number: u64, networks: &[u64], hostname: &str) -> Vec<Chan
         pending_delete: false,
         job: None,
         vips: Vec::new(),
+        images_since: None,
     };
     let vips = vec![NetworkAddress {
         network: network_id(networks[0]),
