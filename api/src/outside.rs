@@ -21,6 +21,8 @@ pub enum Outside {
     Logs,
     /// Macvlan networks, in which a task has an address of the LAN.
     Macvlan,
+    /// Connections that tasks open to anything but the swarm's networks.
+    Outbound,
     Schedules,
     Sources,
     /// Volumes on a server or device, or of a plugin, that a task writes to.
@@ -30,12 +32,13 @@ pub enum Outside {
 }
 
 impl Outside {
-    const EACH: [Self; 9] = [
+    const EACH: [Self; 10] = [
         Self::Addresses,
         Self::Alerts,
         Self::Certificates,
         Self::Logs,
         Self::Macvlan,
+        Self::Outbound,
         Self::Schedules,
         Self::Sources,
         Self::Storage,
@@ -50,6 +53,7 @@ impl Outside {
             Self::Certificates => "certificates",
             Self::Logs => "logs",
             Self::Macvlan => "macvlan",
+            Self::Outbound => "outbound",
             Self::Schedules => "schedules",
             Self::Sources => "sources",
             Self::Storage => "storage",
@@ -62,7 +66,7 @@ impl Outside {
         Self::EACH.map(Self::word).join(", ")
     }
 
-    /// Reads the labels of a swarm.
+    /// Reads the labels of a swarm, or those of a template as a node gets it.
     pub fn is_allowed(self, swarm: &Labels) -> bool {
         let list = swarm.get(COPY_ALLOW);
         list.is_none_or(|list| words(list).any(|it| it == ALL || it == self.word()))

@@ -1,8 +1,10 @@
 //! Whether a node is running, has signed off, or has failed.
 //!
-//! A daemon that stops leaves its tasks running, and its machine may fail afterwards. So the leader *knocks* at the
-//! UDP port of such a node. The net shim echoes a knock; without one, the kernel refuses it.
+//! A daemon that stops leaves its tasks running. Its machine may fail afterwards, and no leader may have heard its
+//! goodbye. So the leader *knocks* at the UDP port of each node whose daemon it misses. A net shim echoes the knocks
+//! for a daemon that has signed off.
 
+use crate::id::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// Reason why a worker closes its session.
@@ -48,20 +50,37 @@ pub enum Presence {
 const KNOCK: u8 = 2;
 const ECHO: u8 = 3;
 
-/// A datagram with its kind and a random number.
-pub type Knock = [u8; 9];
+/// Size of both datagrams: the kind, the node that is meant, and a random number.
+pub const KNOCK_BYTES: usize = 25;
+pub type Datagram = [u8; KNOCK_BYTES];
 
-pub fn knock(nonce: u64) -> Knock {
-    let mut datagram = [KNOCK; 9];
-    datagram[1..].copy_from_slice(&nonce.to_be_bytes());
+fn encode(kind: u8, node: NodeId, nonce: u64) -> Datagram {
+    let mut datagram = [kind; KNOCK_BYTES];
+    datagram[1..17].copy_from_slice(node.as_bytes());
+    datagram[17..].copy_from_slice(&nonce.to_be_bytes());
     datagram
 }
 
-/// Returns the answer to a datagram, if that is a knock. It is no longer than the knock, and gets no answer itself.
-pub fn echo(datagram: &[u8]) -> Option<Knock> {
-    let mut answer = Knock::try_from(datagram).ok().filter(|it| it[0] == KNOCK)?;
-    answer[0] = ECHO;
-    Some(answer)
+fn decode(kind: u8, datagram: &[u8]) -> Option<(NodeId, u64)> {
+    let (node, nonce) = datagram.strip_prefix(&[kind])?.split_first_chunk()?;
+    let nonce = u64::from_be_bytes(nonce.try_into().ok()?);
+    Some((NodeId::from_bytes(*node), nonce))
+}
+
+/// Behind a NAT, another machine may have the node's address, so a knock names its node.
+pub fn knock(node: NodeId, nonce: u64) -> Datagram {
+    encode(KNOCK, node, nonce)
+}
+
+/// Returns the node that a knock is for, and the answer. That is no longer than the knock, and gets none itself.
+pub fn echo(datagram: &[u8]) -> Option<(NodeId, Datagram)> {
+    let (node, nonce) = decode(KNOCK, datagram)?;
+    Some((node, encode(ECHO, node, nonce)))
+}
+
+/// Returns the node and the number that an echo repeats.
+pub fn echoed(datagram: &[u8]) -> Option<(NodeId, u64)> {
+    decode(ECHO, datagram)
 }
 
 #[cfg(test)]
@@ -70,8 +89,11 @@ mod tests {
 
     #[test]
     fn only_a_knock_gets_an_echo() {
-        let answer = echo(&knock(7)).unwrap();
-        assert_ne!(Some(answer), echo(&knock(8)));
-        assert_eq!([echo(&answer), echo(&knock(7)[..8])], [None, None]);
+        let node = NodeId::from_bytes([5; 16]);
+        let asked = knock(node, 7);
+        let (meant, answer) = echo(&asked).unwrap();
+        assert_eq!((meant, echoed(&answer)), (node, Some((node, 7))));
+        assert_eq!(echoed(&asked), None);
+        assert_eq!([echo(&answer), echo(&asked[..24])], [None, None]);
     }
 }

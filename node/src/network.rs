@@ -167,6 +167,11 @@ impl Network {
         bound.clone()
     }
 
+    /// Address of the port, if it is bound.
+    pub fn bound(&self) -> Option<SocketAddr> {
+        self.control.borrow().as_ref()?.addr().ok()
+    }
+
     /// Endpoint for bulk traffic; none without an identity.
     pub fn bulk(&self) -> Option<&Endpoint> {
         self.bulk.as_ref()

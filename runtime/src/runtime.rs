@@ -18,7 +18,7 @@ use crate::payloads::Payloads;
 use crate::standalone::check_wasm;
 use crate::stores::{GatewayHome, Stores};
 use crate::task_image;
-use crate::volumes::Volumes;
+use crate::volumes::{Volumes, kept_paths};
 use crate::wasm::Wasm;
 use async_trait::async_trait;
 use deferred::DeferredController;
@@ -40,6 +40,7 @@ use wsw_api::standalone::Owner;
 use wsw_api::usage::ServedCount;
 use wsw_api::{ServiceId, TaskId, labels};
 use wsw_archive::files;
+use wsw_container_net::Responder;
 use wsw_images::{Images, runnable};
 use wsw_shim_common::binary::Binary;
 use wsw_shim_common::search_path;
@@ -54,6 +55,7 @@ pub struct Runtime {
     wasm: Arc<Wasm>,
     /// The error says why this node runs no containers.
     containers: Result<Arc<Containers>, String>,
+    responder: Responder,
     defaults: wsw_api::defaults::NodeDefaults,
     pub(crate) network_defaults: wsw_api::network::NetworkDefaults,
     pub(crate) gateway: GatewayHome,
@@ -89,6 +91,13 @@ impl Runtime {
             }
             tracing::info!(why, "no containers on this node");
         }
+        let responder = Responder::new(
+            containers.as_ref().ok().map(|it| it.net_shim()),
+            stores.binary.clone(),
+            stores.users.net,
+            &config.exec_root,
+        );
+        tokio::spawn(stores.volumes.kept.watch());
         let Stores {
             gateway,
             users,
@@ -105,6 +114,7 @@ impl Runtime {
             payloads,
             wasm,
             containers,
+            responder,
             defaults: config.containers.node,
             network_defaults: config.containers.network,
             gateway,
@@ -144,6 +154,10 @@ impl Runtime {
     /// User that deploys sources; none without root.
     pub fn source_user(&self) -> Option<User> {
         self.source_user
+    }
+
+    pub fn responder(&self) -> &Responder {
+        &self.responder
     }
 
     /// Volumes of this node.
@@ -195,13 +209,11 @@ impl Runtime {
         &self,
         services: Vec<(ServiceId, Arc<wsw_api::spec::ServiceSpec>)>,
     ) -> Result<()> {
-        let paths = self.paths.clone();
-        let expect = move || {
-            let all = services.iter();
-            let all = all.map(|(id, it)| (*id, &it.task.container, &it.annotations.labels));
-            paths.kept().expect(all)
-        };
-        wsw_archive::files::blocking(expect).await?
+        let all = services.iter().flat_map(|(id, spec)| {
+            let own = kept_paths::written(&spec.task.container, &spec.annotations.labels);
+            own.into_iter().map(|path| (*id, path))
+        });
+        self.volumes.kept.clone().expect(all.collect()).await
     }
 
     /// Removes the overlay networks and claims of the swarm that this node has left. Its tasks have
@@ -569,10 +581,11 @@ impl Executor for Runtime {
     }
 
     fn note_adopted(&self, task: TaskRequest) {
-        let paths = self.paths.clone();
-        tokio::task::spawn_blocking(move || {
-            let own = (task.service, &task.spec.container, &task.service_labels);
-            if let Err(error) = paths.kept().expect([own].into_iter()) {
+        let own = kept_paths::written(&task.spec.container, &task.service_labels);
+        let all = Vec::from_iter(own.into_iter().map(|path| (task.service, path)));
+        let recorded = self.volumes.kept.clone().expect(all);
+        tokio::spawn(async move {
+            if let Err(error) = recorded.await {
                 tracing::warn!(%error, "cannot record the paths of a task");
             }
         });

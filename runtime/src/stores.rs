@@ -106,9 +106,9 @@ impl Stores {
             .collect();
         Ok(Self {
             images: Arc::new(images),
+            paths: NodePaths::new(data_root, &volumes),
             volumes,
             roots,
-            paths: NodePaths::new(data_root, &data_root.join("volumes")),
             payloads: Payloads::new(&config.exec_root),
             gateway: GatewayHome {
                 binary: binary.clone(),

@@ -3,11 +3,13 @@
 use crate::harness::containers::INFINITE;
 use crate::harness::gateway::{Kind, Visitor, create, store};
 use crate::harness::inbox::{Inbox, hurried};
+use crate::harness::project::Project;
 use crate::harness::{
     Cluster, Follow, Net, Node, Prerequisite::Program, Root, Run, Setup, SmallDisk, WSW, Workload,
     for_each_kind, require, run, until, until_value,
 };
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
@@ -148,15 +150,7 @@ fn path_of_a_project_is_saved_and_restored(kind: Kind) {
     let (node, place) = (Node::swarm(), tempfile::tempdir().unwrap());
     Workload::from(kind).load([&node]);
     set_repository(&node, place.path());
-    let program = match kind {
-        Kind::Wasm => "image: files, command: ['append:/data/starts:x', wait]",
-        Kind::Container => {
-            "image: eon01/infinite, command: [sh, -c, 'printf x >>/data/starts; exec tail -f /dev/null']"
-        }
-    };
-    let project = crate::harness::project::Project::new(&format!(
-        "services: {{db: {{{program}, stop_grace_period: 1s, volumes: ['./rows:/data'], deploy: *fast}}}}"
-    ));
+    let project = Project::with_path(kind, "./rows:/data", "/data/starts");
     project.deploy(&node).ok();
     let rows = project.path().join("rows");
     let starts = || std::fs::read_to_string(rows.join("starts")).unwrap_or_default();
@@ -196,10 +190,93 @@ fn path_of_a_project_is_saved_and_restored(kind: Kind) {
     assert!(refusal.contains("move that directory away"), "{refusal}");
 }
 
+fn single_file_is_restored_in_place_of_no_other(kind: Kind) {
+    require!(Program("restic"));
+    let (node, place) = (Node::swarm(), tempfile::tempdir().unwrap());
+    Workload::from(kind).load([&node]);
+    set_repository(&node, place.path());
+    let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
+    let file = project.write("app.db", "seed");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+    project.deploy(&node).ok();
+    let content = || fs::read_to_string(&file).unwrap_or_default();
+    until_value("the start", content, |it| it == "seedx");
+    node.wait_claims("{{.Status}}", "ready");
+    node.line("swarm backup").ok();
+
+    node.line("swarm leave --force").ok();
+    fs::remove_file(&file).unwrap();
+    project.write("app.db", "seed");
+    let new = Cluster::apart();
+    let client = Follow::start(&mut restore(&new, place.path(), PASSWORD, &[]));
+    client.line("the state", |line| line == "state: restored");
+    drop(client);
+    new.wait_reason("app_db", "not restored yet");
+    let name = new.line("volume ls --cluster -q").ok();
+    let again = || new.line_with("volume restore --force", &[&[name.trim()]]);
+    until_value(
+        "a refusal",
+        || again().failed(),
+        |it| it.contains("has other data"),
+    );
+    assert_eq!(content(), "seed");
+
+    fs::remove_file(&file).unwrap();
+    again().ok();
+    until_value("the start on its file", content, |it| it == "seedxx");
+}
+
+fn task_of_a_copy_connects_to_nothing(kind: Kind) {
+    require!(Root, Program("restic"));
+    let (net, place) = (Net::of(3), tempfile::tempdir().unwrap());
+    let (real, copy) = (net.node(0, &[]), net.node(1, &[]));
+    real.line("swarm init").ok();
+    set_repository(&real, place.path());
+    real.line("swarm backup").ok();
+    run(&mut restore(&copy, place.path(), PASSWORD, &["--copy"])).ok();
+
+    net.hosts[2].enter_thread();
+    let mail = std::net::TcpListener::bind((net.hosts[2].v4, 0)).unwrap();
+    let server = mail.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut client in mail.incoming().flatten() {
+            let _ = std::io::Write::write_all(&mut client, b"greetings\n");
+        }
+    });
+    let (host, port) = (server.ip(), server.port());
+    let program = match kind {
+        Kind::Wasm => {
+            crate::harness::load_everywhere([&copy], "reach", &crate::harness::guest("reach"));
+            format!("--container-label wsw.wasm.allow-outbound={server} reach tcp={server}")
+        }
+        Kind::Container => {
+            Workload::Container.load([&copy]);
+            format!("{INFINITE} busybox nc {host} {port}")
+        }
+    };
+    let output_of = |name: &str| {
+        let create = format!("service create -d --name {name} --restart-condition none {program}");
+        copy.line(&create).ok();
+        let logs = || copy.line(&format!("service logs --raw {name}"));
+        let both = || logs().out + &logs().err;
+        until_value("its attempt", both, |it| {
+            it.contains("greetings") || it.contains(&host.to_string())
+        })
+    };
+
+    assert!(!output_of("first").contains("greetings"));
+    copy.line("swarm update --copy-allow outbound").ok();
+    assert!(output_of("second").contains("greetings"));
+}
+
 mod paths {
     use super::*;
 
-    for_each_kind!(path_of_a_project_is_saved_and_restored);
+    for_each_kind!(
+        path_of_a_project_is_saved_and_restored,
+        single_file_is_restored_in_place_of_no_other,
+        task_of_a_copy_connects_to_nothing,
+    );
 }
 
 #[test]
@@ -330,7 +407,6 @@ fn a_copy_beside_the_swarm_writes_nothing_and_another_swarm_buries_nothing() {
 mod long {
     use super::*;
     use std::collections::BTreeSet;
-    use std::os::unix::fs::PermissionsExt;
 
     /// Starts a node whose restic notes each password in the file `passwords` of a directory.
     fn node_that_notes_passwords(directory: &Path) -> Node {

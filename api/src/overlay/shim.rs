@@ -127,6 +127,10 @@ pub enum Command {
         opening: Opening,
         limit_ms: u64,
     },
+    /// Echoes the [knocks](crate::presence) for this node from now on, or no longer.
+    SignedOff(Option<NodeId>),
+    /// Receives knocks without carrying packets. One descriptor: a UDP socket on the node's port.
+    AwaitKnocks,
 }
 
 /// DNS server of one container.

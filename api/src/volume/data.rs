@@ -150,6 +150,10 @@ pub struct Found {
     pub bytes: Option<u64>,
     /// Running standalone containers that write to it, each with its Compose project or an empty text.
     pub writers: Vec<(String, String)>,
+    /// Other paths under which services have written to the same directory, as before it was renamed.
+    pub other_names: Vec<String>,
+    /// Why a path lacks the files that services have had in it.
+    pub loss: Option<String>,
 }
 
 #[cfg(test)]

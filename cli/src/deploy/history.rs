@@ -24,6 +24,11 @@ const PRUNE: Flag = Flag::boolean(
     "First remove all releases but the last one, which frees their images and secrets",
 );
 
+const FORCE: Flag = Flag::boolean(
+    "force",
+    "Also return a service to a volume or path that it had earlier",
+);
+
 pub const HISTORY: Command = Command::leaf(
     "history",
     "[OPTIONS] STACK",
@@ -40,7 +45,7 @@ pub const ROLLBACK: Command = Command::leaf(
     Arity::Between(1, 2),
     go!(rollback),
 )
-.flags(&[&[super::DRY_RUN, super::TIMEOUT]]);
+.flags(&[&[super::DRY_RUN, FORCE, super::TIMEOUT]]);
 
 const COLUMNS: table::Columns = table::Columns {
     default: "{{.Number}}\t{{.State}}\t{{.CreatedSince}}\t{{.User}}\t{{.Commit}}\t{{.Changed}}\t{{.Note}}",
@@ -147,7 +152,11 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
         request,
         ..Default::default()
     };
-    release::run(&session, stack, restored, &matches, release::Review::None).await
+    let review = match matches.on("force") {
+        true => release::Review::None,
+        false => release::Review::Rollback,
+    };
+    release::run(&session, stack, restored, &matches, review).await
 }
 
 /// Returns the release before the one that runs; after a pause, the last that completed.

@@ -59,6 +59,8 @@ pub(super) enum Review {
     Data,
     /// The same for the commit of a source.
     Source,
+    /// It may remove services with their data, but give none that stays other data.
+    Rollback,
     Person,
 }
 
@@ -116,6 +118,8 @@ pub(super) async fn run(
         Review::Source => {
             plan::check_data(stack, &plan, &format!("wsw source sync --force {stack}"))?
         }
+        Review::Rollback if plan.doubts.is_empty() => {}
+        Review::Rollback => plan::check_data(stack, &plan, "this command with --force")?,
         Review::Person => {
             let answer = confirm::ask(&format!("Deploy {stack} as release {}?", plan.number));
             answer.map_err(|_| {

@@ -37,6 +37,11 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     if matches.text("backup-to").is_some_and(|to| to != "off") {
         output::warn("To make the first backup now, and to see that it works: wsw swarm backup");
     }
+    if matches.changed("copy-allow") {
+        output::warn(
+            "Running tasks keep their connections and logs as they are, until wsw service restart.",
+        );
+    }
     if matches.on("autolock") && !locked_before {
         unlock::print_command(&unlock::fetch_key(&session).await?)?;
     }

@@ -341,6 +341,15 @@ pub fn obstacle(view: &Store, claim: &VolumeClaim) -> Option<String> {
         Some((_, Availability::Drain)) => "is drained",
         Some((_, Availability::Pause)) => "is paused",
         Some((NodeState::Unknown | NodeState::Disconnected, _)) => "is not connected",
+        Some(_)
+            if claim.state == ClaimState::Lost
+                && let Some(path) = &claim.path =>
+        {
+            return Some(format!(
+                "path {} on {home} lacks its files; mount its disk or put them back, or else get their last backup with `wsw volume restore {name}`",
+                path.source
+            ));
+        }
         Some(_) if claim.state == ClaimState::Lost && has_standby => {
             "has lost it; use its standby with `wsw volume promote`"
         }
@@ -498,14 +507,15 @@ pub(crate) fn last_users<'a>(view: &'a Store, service: &Service) -> Vec<&'a Arc<
         .collect()
 }
 
+pub(crate) fn has_run(task: &Task) -> bool {
+    let state = task.status.state;
+    task.running_at.is_some()
+        || state == TaskState::Running
+        || (task.status.exit_code.is_some() && state != TaskState::Rejected)
+}
+
 /// Task of a slot that has the newest data: the wanted one, or else the last one that ran.
 fn last_user(slot: &[&Arc<Task>]) -> Option<TaskId> {
-    let has_run = |task: &Task| {
-        let state = task.status.state;
-        task.running_at.is_some()
-            || state == TaskState::Running
-            || (task.status.exit_code.is_some() && state != TaskState::Rejected)
-    };
     let users = slot.iter().filter(|task| {
         task.is_placed()
             && task.desired != DesiredState::Remove

@@ -36,11 +36,7 @@ fn node(id: &NodeId, before: &Store, after: &Store) {
         return;
     };
     match [old, new].map(|it| it.status.state == NodeState::Down) {
-        [false, true] => warn!(
-            node,
-            reason = new.status.message,
-            "node is down; its tasks are replaced"
-        ),
+        [false, true] => warn!(node, reason = new.status.message, "node is down"),
         [true, false] => info!(node, "node is back"),
         _ => {}
     }

@@ -133,10 +133,7 @@ impl Workers {
                 self.close(id);
                 Vec::new()
             }
-            Arrival::Answer(node) => {
-                self.sessions.answered(node, now);
-                Vec::new()
-            }
+            Arrival::Answer(node) => self.sessions.answered(view, node, now),
             Arrival::Frame(id, frame) => self.frame(id, frame, view, now, mint),
         }
     }

@@ -19,6 +19,10 @@ pub trait VolumeStore: Send + Sync + 'static {
     fn volumes(&self) -> Vec<Volume>;
     /// Adds the volumes that only plugins know of.
     async fn ask_volume_plugins(&self) {}
+    /// Returns what the node remembers of the services that have written to a path.
+    async fn past_of(&self, _path: &str) -> wsw_api::volume::data::Found {
+        Default::default()
+    }
     /// Returns one volume.
     fn volume(&self, name: &str) -> Option<Volume>;
     /// Returns the name of the volume that a task's mount without a source uses at `target`.

@@ -25,6 +25,12 @@ impl VolumeStore for DaemonBackend {
         let _ = wsw_archive::files::blocking(move || volumes.find_plugin_volumes()).await;
     }
 
+    async fn past_of(&self, path: &str) -> wsw_api::volume::data::Found {
+        let (volumes, path) = (self.node.runtime.volumes().clone(), path.to_owned());
+        let found = wsw_archive::files::blocking(move || volumes.past_of(path.as_ref()));
+        found.await.unwrap_or_default()
+    }
+
     fn volume(&self, name: &str) -> Option<Volume> {
         self.node.runtime.volumes().get(name)
     }

@@ -111,7 +111,7 @@ impl Node {
         member.close_session();
         member.network.close().await;
         let identity = self.stored_identity(&member.record.get());
-        let (network, control) = self.reach(&member.record, &identity, control);
+        let (network, control) = self.reach(&member.record, &identity, control).await;
         self.install(
             member.record.clone(),
             member.worker.clone(),

@@ -274,8 +274,12 @@ impl Node {
         drop(swarm_backups::Scratch::of(&node.paths));
         node.open_plugins().await;
         match membership {
-            Some(record) => node.resume(record).await?,
+            Some(record) => {
+                node.resume(record).await?;
+                knocks::withdraw_when_connected(&node);
+            }
             None => {
+                knocks::withdraw(&node.runtime).await;
                 node.clear_leftovers().await;
                 // On a member, the worker does this together with the tasks of services.
                 node.standalones.adopt().await;
@@ -470,7 +474,14 @@ impl Node {
     pub async fn stop(&self) {
         self.runtime.volumes().sign_off(Goodbye::Restarting).await;
         self.runtime.volumes().hand_over(Goodbye::Restarting).await;
+        let farewell = self.member().and_then(|it| knocks::Farewell::of(&it));
+        let Some(farewell) = farewell else {
+            return self.close().await;
+        };
+        farewell.leave(&self.runtime).await;
         self.close().await;
+        // That ends a net shim without containers.
+        farewell.leave(&self.runtime).await;
     }
 
     /// Ends the node's sessions and closes its files.

@@ -57,7 +57,7 @@ fn find_paths(
             continue;
         };
         let has_files = match is_copy {
-            true => Ok(path.is_dir()),
+            true => Ok(path.exists()),
             false => volumes.has_files_or_waits(path),
         };
         if has_files.map_err(|error| Error::internal(format!("{}: {error}", path.display())))? {

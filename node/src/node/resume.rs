@@ -61,7 +61,7 @@ impl Node {
         }
         if record.role == NodeRole::Worker {
             // The network first: tasks that are adopted may need a part of an image at once.
-            let (network, control) = self.reach(&kept, &identity, Control::Worker);
+            let (network, control) = self.reach(&kept, &identity, Control::Worker).await;
             let worker = self.start_worker(&record, identity.as_ref().ok()).await?;
             self.install(kept, worker, control, network);
             return Ok(());
@@ -70,7 +70,7 @@ impl Node {
             self.start_worker(&record, identity.as_ref().ok()),
             self.resume_manager(&record)
         );
-        let (network, control) = self.reach(&kept, &identity, control);
+        let (network, control) = self.reach(&kept, &identity, control).await;
         self.install(kept, worker?, control, network);
         Ok(())
     }
@@ -118,7 +118,7 @@ impl Node {
             NodeRole::Worker => Control::Worker,
             NodeRole::Manager => self.resume_manager(&record).await,
         };
-        let (network, control) = self.reach(&member.record, &Ok(identity), control);
+        let (network, control) = self.reach(&member.record, &Ok(identity), control).await;
         let message = if let Control::Broken(message) = &control {
             Some(message.clone())
         } else {
@@ -149,12 +149,13 @@ impl Node {
     }
 
     /// Opens the network. An error prevents the node's part in the cluster, and nothing else.
-    pub(crate) fn reach(
+    pub(crate) async fn reach(
         &self,
         record: &Arc<Record>,
         identity: &Result<Identity>,
         control: Control,
     ) -> (Arc<Network>, Control) {
+        self.runtime.responder().free_port().await;
         let opened = match identity {
             Ok(identity) => self
                 .listen(&record.get(), identity, &control)

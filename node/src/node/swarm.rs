@@ -6,7 +6,7 @@
 //! Never: changes cluster state itself.
 
 use super::addresses::invalid;
-use super::{Node, attachments, leave};
+use super::{Node, attachments, knocks, leave};
 use crate::clock;
 use crate::join::{self, Target};
 use crate::member::{Control, Member, Membership, Record};
@@ -247,6 +247,8 @@ impl Node {
         Membership::remove(&self.paths).map_err(|error| {
             Error::internal(format!("cannot remove the membership record: {error}"))
         })?;
+        // A locked manager is still signed off.
+        knocks::withdraw(&self.runtime).await;
         self.runtime.volumes().sign_off(Goodbye::Leaving).await;
         self.workers.send_replace(None);
         member

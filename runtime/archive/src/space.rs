@@ -18,8 +18,11 @@ const FEW_INODES: u64 = 32;
 /// Directories that [`used_by`] reads.
 const MAX_WALK: usize = 1_000_000;
 
-/// Returns the disk space of what is in a directory, as `du` counts it. What is removed meanwhile is ignored. Blocking.
+/// Returns the disk space of a file or of what is in a directory, as `du` does. What is removed meanwhile is ignored. Blocking.
 pub fn used_by(directory: &Path) -> u64 {
+    if let Some(file) = directory.metadata().ok().filter(fs::Metadata::is_file) {
+        return file.blocks() * 512;
+    }
     let (mut bytes, mut open, mut linked) = (0, vec![directory.to_owned()], BTreeSet::new());
     for _ in 0..MAX_WALK {
         let Some(directory) = open.pop() else { break };

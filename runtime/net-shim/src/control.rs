@@ -10,7 +10,7 @@ mod tests;
 use crate::dns::Resolvers;
 use crate::forward::{Bypass, BypassRequest, Services};
 use crate::shared::Shared;
-use crate::tunnel::{Refusal, Transport};
+use crate::tunnel::{Refusal, Transport, knocks};
 use parking_lot::{Mutex, MutexGuard};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -173,6 +173,12 @@ impl Control {
                 let listening = self.bypass.listen(listener);
                 listening.map_err(|error| format!("connections of other nodes: {error}"))?;
             }
+            Command::SignedOff(node) => *self.shared.signed_off.lock() = node,
+            Command::AwaitKnocks => {
+                let [socket] = exactly(descriptors)?;
+                let serving = knocks::serve(socket, self.shared.clone());
+                serving.map_err(|error| format!("knocks: {error}"))?;
+            }
             Command::Admit(target) => self.services.admit(target),
             Command::Dismiss { service, task } => self.services.dismiss(service, task),
             // The connection handles the first five; the process exits after the response.
@@ -329,7 +335,7 @@ fn decode(message: Message) -> Result<(Command, Vec<OwnedFd>), String> {
     let wanted = match &request.command {
         Command::Resolve(resolver) => 2 + resolver.own.servers.len() * SERVER_SOCKETS,
         Command::Carry { .. } => 2,
-        Command::AcceptBypass | Command::Bypass { .. } => 1,
+        Command::AcceptBypass | Command::Bypass { .. } | Command::AwaitKnocks => 1,
         _ => 0,
     };
     let count = message.descriptors.len();

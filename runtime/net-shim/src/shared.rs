@@ -1,7 +1,8 @@
-//! State that all parts of the shim share: the table of networks and the counters.
+//! State that all parts of the shim share: the table of networks, the counters, and whether the daemon has signed off.
 
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::sync::atomic::{AtomicU64, Ordering};
+use wsw_api::id::NodeId;
 use wsw_api::overlay::Table;
 use wsw_api::overlay::shim::Counters;
 
@@ -10,6 +11,7 @@ use wsw_api::overlay::shim::Counters;
 pub struct Shared {
     table: RwLock<Table>,
     pub counters: AtomicCounters,
+    pub signed_off: Mutex<Option<NodeId>>,
 }
 
 impl Shared {

@@ -228,9 +228,9 @@ impl Mounts {
         path: &Path,
         create: bool,
     ) -> Result<Source> {
-        self.paths.check_kept(request, path)?;
+        self.paths.keeping_data(request, path, || {
         let guarded = source::guarded(path, self.paths.take(request, mount, path))?;
-        let source = match (guarded, self.shim) {
+        match (guarded, self.shim) {
             (None, _) => source::bind(path, create),
             (Some(opened), Some(_)) => source::for_guest(path, opened),
             // The shim would look the path up again, when it may lead somewhere else.
@@ -241,8 +241,8 @@ impl Mounts {
                     path.display()
                 ),
             )),
-        }?;
-        self.paths.note_kept(request, path).map(|()| source)
+        }
+})
     }
 
     fn find_volume(

@@ -40,7 +40,7 @@ struct Shared {
     volumes: PathBuf,
     /// Tasks whose stacks have grants.
     granted: Mutex<BTreeSet<TaskId>>,
-    kept: KeptPaths,
+    kept: Arc<KeptPaths>,
 }
 
 /// Returns the source of a bind mount, or the device of a volume that stands for a path.
@@ -55,54 +55,38 @@ pub(crate) fn path_of(mount: &Mount, volumes: &Volumes) -> Option<PathBuf> {
     }
 }
 
-fn holds_data(task: &TaskRequest, path: &Path) -> bool {
-    let written = kept_paths::written(&task.spec.container, &task.service_labels);
-    task.standalone.is_none() && written.iter().any(|it| it == path)
-}
-
 fn is_writable(mount: &Mount) -> bool {
     !mount.read_only || mount.bind.unwrap_or_default().read_only_non_recursive
 }
 
 impl NodePaths {
-    /// Takes the data root, and the existing directory of its volumes. Blocking.
-    pub(crate) fn new(data_root: &Path, volumes: &Path) -> Self {
+    /// Blocking.
+    pub(crate) fn new(data_root: &Path, volumes: &Volumes) -> Self {
+        let (kept, volumes) = (volumes.kept.clone(), volumes.directory());
         Self(Arc::new(Shared {
             list: data_root.join(EXPOSED),
             writing: Mutex::default(),
             announced: Mutex::default(),
             volumes: volumes.canonicalize().unwrap_or_else(|_| volumes.into()),
             granted: Mutex::default(),
-            kept: KeptPaths::new(data_root),
+            kept,
         }))
     }
 
-    pub(crate) fn kept(&self) -> &KeptPaths {
-        &self.0.kept
-    }
-
-    /// Holds a task back whose service has had files in this path, and would start without them.
-    pub(crate) fn check_kept(
+    /// Lets a task `open` a path, unless its service has had files there and would start without them. Blocking.
+    pub(crate) fn keeping_data<T>(
         &self,
         task: &TaskRequest,
         path: &Path,
-    ) -> wsw_api::runtime::Result<()> {
-        match holds_data(task, path) {
-            true => self.0.kept.check(task.service, path),
-            false => Ok(()),
+        open: impl FnOnce() -> wsw_api::runtime::Result<T>,
+    ) -> wsw_api::runtime::Result<T> {
+        let written = kept_paths::written(&task.spec.container, &task.service_labels);
+        if task.standalone.is_some() || !written.iter().any(|it| it == path) {
+            return open();
         }
-    }
-
-    /// Records a path that a task is about to get.
-    pub(crate) fn note_kept(
-        &self,
-        task: &TaskRequest,
-        path: &Path,
-    ) -> wsw_api::runtime::Result<()> {
-        match holds_data(task, path) {
-            true => self.0.kept.note(task.service, path),
-            false => Ok(()),
-        }
+        self.0.kept.check(task.service, path)?;
+        let opened = open()?;
+        self.0.kept.note(task.service, path).map(|()| opened)
     }
 
     /// Notes that the stack of a task has grants. Returns false if that was known.
@@ -237,7 +221,8 @@ mod tests {
     fn an_announced_path_is_exposed_before_it_exists_or_is_saved() {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().canonicalize().unwrap().join(name);
-        let start = || NodePaths::new(dir.path(), &path("volumes"));
+        let volumes = Volumes::open(path("volumes"), 0o700).unwrap();
+        let start = || NodePaths::new(dir.path(), &volumes);
         let paths = start();
         let granted = ["shop", "moved"].map(|name| path(name).to_str().unwrap().to_owned());
         paths.announce(&granted);
@@ -276,7 +261,7 @@ mod tests {
             read_only: name == "read",
             ..Mount::default()
         };
-        let start = || NodePaths::new(dir.path(), &path("volumes"));
+        let start = || NodePaths::new(dir.path(), &volumes);
 
         let mut request = crate::process_spec::tests::request(ContainerSpec::default());
         for (name, has_grants) in [("own", false), ("new", true), ("read", true)] {

@@ -32,7 +32,7 @@ impl Fixture {
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).unwrap();
         fs::create_dir_all(dir.path().join("bundle")).unwrap();
         let volumes = Volumes::open(dir.path().join("volumes"), 0o711).unwrap();
-        let paths = NodePaths::new(dir.path(), &dir.path().join("volumes"));
+        let paths = NodePaths::new(dir.path(), &volumes);
         let exec_root = payloads::exec_root();
         Self {
             mounts: Mounts::new(volumes, paths, Payloads::new(exec_root.path()), shim),

@@ -213,6 +213,9 @@ fn make(
         if request.blocks_metadata && oci.network.bridge.address_of(request.task).is_some() {
             oci.network.block_metadata(request.task)?;
         }
+        if !wsw_api::outside::Outside::Outbound.is_allowed(&request.service_labels) {
+            oci.network.block_outbound(request.task)?;
+        }
         (address, Some(path))
     };
     if owns_files {

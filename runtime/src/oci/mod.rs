@@ -380,6 +380,10 @@ impl Containers {
         self.router.close().await;
     }
 
+    pub(crate) fn net_shim(&self) -> Arc<NetShim> {
+        self.router.shim().clone()
+    }
+
     /// Releases what no container uses, before the daemon exits.
     pub(crate) async fn close(&self) {
         let Some(this) = self.me.upgrade() else {

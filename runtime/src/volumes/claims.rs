@@ -321,6 +321,9 @@ impl Volumes {
             )));
         }
         let claim = state.claims.get(name);
+        if let Some(path) = claim.as_ref().and_then(|claim| claim.path.as_ref()) {
+            return Err(Error::Waiting(format!("{} lacks its files", path.source)));
+        }
         let remedy = match claim.and_then(|claim| claim.replication.node()) {
             Some(_) => "use its standby with `wsw volume promote`",
             None => "accept the loss with `wsw volume claim`",

@@ -131,6 +131,7 @@ pub struct Volumes {
     state: Arc<Mutex<State>>,
     signals: Arc<Signals>,
     watch: Arc<OnceLock<Watch>>,
+    pub(crate) kept: Arc<kept_paths::KeptPaths>,
 }
 
 impl Volumes {
@@ -154,6 +155,7 @@ impl Volumes {
                 .insert(name, meta.unwrap_or_else(Meta::damaged));
         }
         Ok(Self {
+            kept: kept_paths::KeptPaths::new(directory.parent().unwrap_or(&directory)),
             directory: Arc::new(directory),
             state: Arc::new(Mutex::new(state)),
             signals: Arc::new(Signals {
@@ -169,6 +171,10 @@ impl Volumes {
             }),
             watch: Arc::default(),
         })
+    }
+
+    pub(crate) fn directory(&self) -> &Path {
+        &self.directory
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -54,6 +54,7 @@ impl Volumes {
             this.await_unmount(&moving)?;
             if let Some(path) = this.claimed_path(&moving.name) {
                 this.restore_path(incoming.path(), &path)?;
+                this.kept.accept(&path).map_err(std::io::Error::other)?;
                 this.report_move(&moving, MoveProgress::Transferred);
                 return Ok(());
             }

@@ -5,7 +5,7 @@
 
 use super::Volumes;
 use super::disk::{self, Incomplete};
-use super::paths::Opened;
+use super::paths::{Opened, SINGLE_FILE};
 use std::io::{self, BufReader, BufWriter, PipeWriter};
 use std::path::Path;
 use std::sync::mpsc;
@@ -47,10 +47,11 @@ impl Shadow {
         })
     }
 
-    /// The same for the directory that a claim stands for.
+    /// The same for the file or directory that a claim stands for.
     pub(super) fn of_path(volumes: &Volumes, path: &Path) -> io::Result<Self> {
         let source = Opened::new(path, false)?;
         let mut shadow = Self::new(volumes, &source.path())?;
+        shadow.sender.name_file(SINGLE_FILE);
         shadow.source.replace(source);
         Ok(shadow)
     }

@@ -128,7 +128,7 @@ async fn wasm(root: &Path, exec_root: &Path, images: Images, boot: &str) -> Arc<
     let services = Services::default();
     let preparing = Semaphore::new(PREPARING);
     let volumes = Volumes::open(root.join("volumes"), 0o700).unwrap();
-    let paths = NodePaths::new(root, &root.join("volumes"));
+    let paths = NodePaths::new(root, &volumes);
     let mounts = Mounts::new(volumes.clone(), paths, Payloads::new(exec_root), None);
     Arc::new_cyclic(|me| Wasm {
         swarm_stores: Default::default(),

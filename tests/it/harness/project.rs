@@ -22,6 +22,21 @@ impl Project {
         project
     }
 
+    /// A project whose service `db` has this mount, and adds an `x` to a file at each start.
+    pub fn with_path(kind: super::gateway::Kind, mount: &str, file: &str) -> Self {
+        let program = match kind {
+            super::gateway::Kind::Wasm => {
+                format!("image: files, command: ['append:{file}:x', wait]")
+            }
+            super::gateway::Kind::Container => format!(
+                "image: eon01/infinite, command: [sh, -c, 'printf x >>{file}; exec tail -f /dev/null']"
+            ),
+        };
+        Self::new(&format!(
+            "services: {{db: {{{program}, stop_grace_period: 1s, volumes: ['{mount}'], deploy: *fast}}}}"
+        ))
+    }
+
     pub fn path(&self) -> &Path {
         self.0.path()
     }

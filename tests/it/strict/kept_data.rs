@@ -12,6 +12,7 @@ use std::process::Command;
 for_each_kind!(
     stopped_service_keeps_its_anonymous_volume,
     path_that_had_data_is_not_made_again,
+    renamed_project_gets_no_second_writer,
 );
 
 fn node_with(kind: Kind) -> (Node, Workload) {
@@ -37,6 +38,25 @@ fn stopped_service_keeps_its_anonymous_volume(kind: Kind) {
     node.line("service start -d db").ok();
     node.wait_starts(&volume, 2);
     assert_eq!(node.line("volume ls -q").ok().trim(), volume);
+}
+
+#[test]
+fn adopted_volume_is_not_forgotten_with_its_stack() {
+    let (node, _) = node_with(Kind::Wasm);
+    let project = Project::with_path(Kind::Wasm, "/data", "/data/starts");
+    let flags = ["-lcom.docker.stack.namespace=app"];
+    Workload::Wasm.create(&node, "app_db", "type=volume", &flags);
+    node.wait_running("app_db", 1);
+    let volume = node.line("volume ls -q").ok().trim().to_owned();
+    project.deploy(&node).ok();
+    node.wait_starts(&volume, 2);
+
+    node.line("stack rm --detach=false app").ok();
+    let refusal = project.deploy(&node).failed();
+    assert!(
+        refusal.contains(&format!("{volume} stays unused")),
+        "{refusal}"
+    );
 }
 
 fn path_that_had_data_is_not_made_again(kind: Kind) {
@@ -109,6 +129,57 @@ fn unattended_release_leaves_no_data_behind_unless_it_is_forced() {
     assert!(!node.volume("app_row").exists());
     project.force(&node).ok();
     node.wait_starts("app_row", 1);
+
+    let refusal = node.line("stack rollback app").failed();
+    assert!(
+        refusal.contains("changes from app_row to app_rows"),
+        "{refusal}"
+    );
+    node.line("stack rollback --force app").ok();
+    node.wait_starts("app_rows", 2);
+
+    node.line("stack rm --detach=false app").ok();
+    project.compose(&file("rws"));
+    let refusal = project.deploy(&node).failed();
+    assert!(refusal.contains("stays unused"), "{refusal}");
+    project.compose(&file("rows"));
+    project.deploy(&node).ok();
+    node.wait_starts("app_rows", 3);
+}
+
+fn renamed_project_gets_no_second_writer(kind: Kind) {
+    let (node, _) = node_with(kind);
+    let project = Project::with_path(kind, "./rows:/data", "/data/starts");
+    let (first, second) = (project.path().join("one"), project.path().join("two"));
+    fs::create_dir(&first).unwrap();
+    fs::rename(
+        project.path().join("compose.yaml"),
+        first.join("compose.yaml"),
+    )
+    .unwrap();
+    let deploy = |directory: &Path, stack: &str| {
+        let arguments = format!("--yes -p {stack} -f {}/compose.yaml", directory.display());
+        run(&mut project.command(&node, &arguments))
+    };
+    let starts = |at: &Path| fs::read_to_string(at.join("rows/starts")).unwrap_or_default();
+    deploy(&first, "one").ok();
+    until_value("the start", || starts(&first), |it| it == "x");
+
+    fs::rename(&first, &second).unwrap();
+    let refusal = deploy(&second, "two").failed();
+    assert!(refusal.contains("another stack writes to"), "{refusal}");
+    let file = second.join("compose.yaml");
+    let text = fs::read_to_string(&file).unwrap();
+    fs::write(&file, text.replace("{db:", "{pg:")).unwrap();
+    let refusal = deploy(&second, "one --force").failed();
+    assert!(refusal.contains("one_db still writes"), "{refusal}");
+    fs::write(&file, text).unwrap();
+    deploy(&second, "one").ok();
+    until_value("the next start", || starts(&second), |it| it == "xx");
+
+    fs::rename(second.join("rows"), second.join("away")).unwrap();
+    let refusal = deploy(&second, "one").failed();
+    assert!(refusal.contains("it is gone"), "{refusal}");
 }
 
 #[test]

@@ -68,15 +68,15 @@ impl Translation<'_> {
                         saved.extend((mount["read_only"] != true).then_some(target));
                     }
                 }
-            } else if self.node.is_none()
-                && mount["type"] == "bind"
-                && source.starts_with(&self.project.directory)
-            {
-                self.warnings.push(format!(
-                    "{field}: {} is a path of the node; to send the project's files, write ./{}",
-                    source.display(),
-                    shown(source, &self.project.directory)
-                ));
+            } else if mount["type"] == "bind" && source.starts_with(&self.project.directory) {
+                match self.node {
+                    Some(_) => saved.extend((mount["read_only"] != true).then_some(target)),
+                    None => self.warnings.push(format!(
+                        "{field}: {} is a path of the node; to send the project's files, write ./{}",
+                        source.display(),
+                        shown(source, &self.project.directory)
+                    )),
+                }
             }
             let mut moved = Moved::new(field.clone(), mount);
             moved.keep(&["type", "source", "target", "read_only", "consistency"]);

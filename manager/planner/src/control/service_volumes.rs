@@ -47,7 +47,6 @@ pub(crate) fn check_service(
     warnings.extend(faults.into_iter().chain(unknown));
     if view.claims_volumes() {
         warnings.extend(claim_warnings(view, spec));
-        warnings.extend(old.into_iter().flat_map(|old| dropped(old, spec)));
         let known = old.map(|old| losses(view, old)).unwrap_or_default();
         warnings.extend(
             losses(view, spec)
@@ -276,23 +275,6 @@ fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
         }
     };
     bound.filter_map(warning).collect()
-}
-
-/// Warns of the anonymous volumes that a release has kept, and that a spec from elsewhere lacks. A release
-/// shows them in its plan.
-fn dropped<'a>(old: &'a ServiceSpec, spec: &'a ServiceSpec) -> impl Iterator<Item = String> {
-    let is_released = spec.annotations.labels.contains_key(SCOPE);
-    let dropped = old.task.container.mounts.iter().filter(move |mount| {
-        !is_released
-            && kept::is_named_by_release(mount)
-            && kept::mount_at(spec, &mount.target).is_none_or(kept::is_anonymous)
-    });
-    dropped.map(|mount| {
-        format!(
-            "the volume at {} is no longer mounted; its files stay (wsw volume ls --cluster), and `wsw service rollback` returns to them",
-            mount.target
-        )
-    })
 }
 
 /// Describes the data that a new task would not find, as in Swarm, or would share with another replica.

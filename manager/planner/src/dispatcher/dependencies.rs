@@ -11,9 +11,10 @@ use crate::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::id::{PayloadId, ServiceId};
+use wsw_api::labels::{ALLOW_OUTBOUND, COPY_ALLOW};
 use wsw_api::log;
 use wsw_api::object::Template;
-use wsw_api::outside::Outside;
+use wsw_api::outside::{self, Outside};
 use wsw_api::payload::{AssignedPayload, Payload};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::task::Task;
@@ -117,13 +118,18 @@ fn assigned(payload: &Payload) -> Arc<AssignedPayload> {
     })
 }
 
-/// Returns a template as nodes get it. The tasks of a copy keep their logs to themselves.
+/// Returns a template as nodes get it. The tasks of a copy keep their logs to themselves, and open no connections.
 fn dispatched(view: &Store, template: &Arc<Template>) -> Arc<Template> {
     let mut shown = template.clone();
     let has_receiver =
         || log::driver(template.spec.log_driver.as_ref()).is_ok_and(|it| it.receiver.is_some());
     if !view.allows(Outside::Logs) && has_receiver() {
         Arc::make_mut(&mut Arc::make_mut(&mut shown).spec).log_driver = None;
+    }
+    if !view.allows(Outside::Outbound) {
+        let shown = Arc::make_mut(&mut shown);
+        (shown.annotations.labels).insert(COPY_ALLOW.into(), outside::NONE.into());
+        (Arc::make_mut(&mut shown.spec).container.labels).remove(ALLOW_OUTBOUND);
     }
     shown
 }

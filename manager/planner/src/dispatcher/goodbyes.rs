@@ -58,8 +58,14 @@ impl Sessions {
         Vec::from_iter(status.map(|status| Change::NodeStatus { id, status }))
     }
 
-    /// Notes that the machine of a node has answered a knock.
-    pub fn answered(&mut self, node: NodeId, now: Time) {
+    /// Handles the echo of a knock. It stands for a goodbye that no leader has heard.
+    pub fn answered(&mut self, view: &Store, node: NodeId, now: Time) -> Vec<Change> {
+        let is_news = self.deadlines.reason(&node) == Some(Reason::NewLeader);
+        let changes = match is_news {
+            true => self.goodbye(view, node, Goodbye::Restarting, now),
+            false => Vec::new(),
+        };
+
         let until = self.grace_until(now);
         if let Some(known) = self.away.get_mut(&node) {
             *known = until;
@@ -67,6 +73,7 @@ impl Sessions {
                 self.deadlines.set(node, until, Reason::Away);
             }
         }
+        changes
     }
 
     /// Returns the status of a node whose deadline has passed, if it still counts as signed off.

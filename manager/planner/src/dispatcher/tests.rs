@@ -450,7 +450,7 @@ fn a_stopped_daemon_is_signed_off_while_its_machine_answers() {
             assert_eq!(desk.sessions.lead(&store, now), []);
         }
         if second <= 40 {
-            desk.sessions.answered(node, now);
+            assert_eq!(desk.sessions.answered(&store, node, now), []);
         }
         let changes = desk.sessions.expire(&store, now);
         desk.world.apply(changes);
@@ -461,6 +461,27 @@ fn a_stopped_daemon_is_signed_off_while_its_machine_answers() {
         assert_eq!(desk.world.store.presence(&node), Some(expected), "{second}");
         assert_eq!(desk.world.store.is_down(&node), second >= 8);
     }
+}
+
+#[test]
+fn an_echo_stands_for_a_goodbye_that_no_leader_has_heard() {
+    use wsw_api::presence::Presence;
+    let (mut world, mut sessions) = (World::latest(2), Sessions::default());
+    let (stopped, dead, start) = (node_id(1), node_id(2), world.now);
+    let changes = sessions.lead(&world.store, start);
+    world.apply(changes);
+
+    for second in 1..=30 {
+        let now = start.after(second * SECOND);
+        let changes = sessions.answered(&world.store, stopped, now);
+        world.apply(changes);
+        let changes = sessions.expire(&world.store, now);
+        world.apply(changes);
+    }
+    assert_eq!(
+        [stopped, dead].map(|it| world.store.presence(&it).unwrap()),
+        [Presence::SignedOff(Goodbye::Restarting), Presence::Failed]
+    );
 }
 
 #[test]

@@ -350,7 +350,8 @@ impl<'t> Pipeline<'t> {
     }
 }
 
-fn forbidden(view: &Store, template: &Template) -> Option<Outside> {
+/// Returns what a copy of a swarm has to allow before it starts such a task.
+pub(crate) fn forbidden(view: &Store, template: &Template) -> Option<Outside> {
     let is_outside = |data: &Data| match data {
         Data::Path(_) => (view.cluster())
             .and_then(|it| it.spec.annotations.labels.get(FOUND_PATHS))
@@ -362,8 +363,13 @@ fn forbidden(view: &Store, template: &Template) -> Option<Outside> {
         uses.iter().any(|it| it.writes && is_outside(&it.data))
     };
     let is_in_lan = || template.spec.networks.iter().any(|it| it.on_node.is_some());
-    let storage = (!view.allows(Outside::Storage) && writes_storage()).then_some(Outside::Storage);
-    storage.or((!view.allows(Outside::Macvlan) && is_in_lan()).then_some(Outside::Macvlan))
+    [
+        (Outside::Storage, &writes_storage as &dyn Fn() -> bool),
+        (Outside::Macvlan, &is_in_lan),
+        (Outside::Outbound, &|| template.spec.host_network),
+    ]
+    .into_iter()
+    .find_map(|(it, is_needed)| (!view.allows(it) && is_needed()).then_some(it))
 }
 
 /// Returns the nodes that a service's constraints and platforms allow, each with true if it would take a

@@ -118,7 +118,7 @@ pub(crate) use cron::has_schedule;
 pub use cron::next_run_by_wall_clock;
 pub(crate) use cron::write as write_job;
 pub use emit::Piece;
-pub(crate) use filter::suitable_nodes;
+pub(crate) use filter::{forbidden, suitable_nodes};
 pub(crate) use job::skip as skip_job;
 pub use stale::is_current;
 pub(crate) use stale::replaces_tasks;

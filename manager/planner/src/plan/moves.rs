@@ -148,9 +148,16 @@ pub(crate) fn restore(
     }
     if let Some(path) = &claim.path {
         check_version(view, &to, Feature::SafeBackups)?;
-        if claim.state != ClaimState::Lost && home_trouble(view, &claim.node).is_none() {
+        // The node itself replaces no data. But the real swarm may be using the path of a copy.
+        let is_in_use = !view.allows(wsw_api::outside::Outside::Storage)
+            || view.services().any(|service| {
+                crate::kept::written_paths(&service.spec).any(|it| it.name() == path.source)
+                    && view.running_tasks(&service.id) > 0
+            });
+        if is_in_use && claim.state != ClaimState::Lost && home_trouble(view, &claim.node).is_none()
+        {
             return Err(format!(
-                "it stands for the path {}; stop its services and move that directory away first, which its node notices within seconds, or use --as",
+                "it stands for the path {}; stop its services and move that directory away first, or use --as",
                 path.source
             ));
         }

@@ -4,7 +4,7 @@ use super::nodes::OFFLINE_DELAY;
 use super::{Problem, volumes};
 use crate::constraint::Constraint;
 use crate::plan::diagnosis::{self, Finding, blocking_volume};
-use crate::plan::{WAITS, has_schedule};
+use crate::plan::{WAITS, forbidden, has_schedule};
 use crate::{Store, kept};
 use wsw_api::automation::STACK;
 use wsw_api::gateway::requests::{FAILED, failure_in};
@@ -32,8 +32,14 @@ fn describe(view: &Store, service: &Service, found: Finding, of_nodes: &[Problem
     let task = found.task.and_then(|id| view.task(&id)).map(|it| &**it);
     let labels = &service.spec.annotations.labels;
     let release = labels.get(STACK).and_then(|it| view.last_release(it));
+    let template = view.template(&service.id, service.template);
+    let forbidden = template.and_then(|it| forbidden(view, it));
     let (advice, fix) = match task.and_then(|task| blocking_volume(view, task)) {
         Some((claim, _)) if found.kind == Kind::NoVolume => volumes::remedy(view, claim),
+        _ if let Some(needed) = forbidden.filter(|_| found.kind == Kind::NoNode) => (
+            "A copy does not start it, because it could change what the real swarm uses. If it cannot, add this word to those that the copy has".to_owned(),
+            format!("wsw swarm update --copy-allow {}", needed.word()),
+        ),
         _ => match diagnosis::lack_behind(view, service, &found) {
             Some(ability) => (
                 format!(

@@ -325,7 +325,7 @@ impl Store {
             service.images_since = self.next_images_since(None, &service);
         }
         if service.pending_delete {
-            self.leave_images(&service);
+            self.leave_names(&service);
         }
         self.index_service(&service);
         touched.services.insert(service.id);
@@ -357,7 +357,7 @@ impl Store {
         self.forget_failures(id);
         if let Some(old) = self.services.remove(id) {
             self.unindex_service(&old);
-            self.leave_images(&old);
+            self.leave_names(&old);
             self.release_vips(&old.vips, touched);
             loose.extend(templates_of(&old));
             touched.services.insert(*id);

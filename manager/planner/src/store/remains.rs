@@ -4,6 +4,7 @@
 //! Invariant: `apply` records them by itself, so no way to remove something can forget it.
 
 use super::{ChangeSet, Store};
+use crate::kept::{is_named_by_release, split_adopted};
 use imbl::OrdMap;
 use wsw_api::access::{Kind, Name, Remains, stack_of};
 use wsw_api::feature::Feature;
@@ -29,7 +30,9 @@ impl Store {
     fn leave(&mut self, name: Name, heir: Option<&str>) {
         // The values of a store end with it.
         let has_remains = name.kind != Kind::Store;
-        if has_remains && self.knows(Feature::Owners) && self.remains.len() < MAX_REMAINS {
+        // Only administrators end a stack, and its generation has to change.
+        let has_room = name.kind == Kind::Any || self.remains.len() < MAX_REMAINS;
+        if has_remains && has_room && self.knows(Feature::Owners) {
             let (heir, index) = (heir.map(str::to_owned), self.index);
             let remains = Remains {
                 heir,
@@ -57,15 +60,25 @@ impl Store {
         }
     }
 
-    /// Keeps the names of the images that an administrator has built for the stack of a removed service.
-    pub(super) fn leave_images(&mut self, service: &Service) {
+    /// Keeps the names of the images that an administrator has built for the stack of a removed service, and those
+    /// of the anonymous volumes that it has adopted.
+    pub(super) fn leave_names(&mut self, service: &Service) {
         let Some(stack) = stack_of(&service.spec.annotations.labels) else {
             return;
         };
         let images = host_labels::images(&service.spec.task.container);
-        for name in images.iter().map(|it| Name::of_image(it)) {
-            let is_recorded = self.owner(&name).is_some() || self.remains.contains_key(&name);
-            if name.has_prefix(stack) && !is_recorded {
+        let images = images.iter().map(|it| Name::of_image(it));
+        let mounts = service.spec.task.container.mounts.iter();
+        // A stack with grants owns such volumes already, and its users could write any name here.
+        let is_trusted = self.guarded(Some(stack)).is_none();
+        let named = mounts.filter(|it| is_trusted && is_named_by_release(it));
+        let adopted = named.flat_map(|mount| {
+            let first = split_adopted(&mount.source);
+            std::iter::successors(first, |(_, others)| split_adopted(others))
+        });
+        let volumes = adopted.map(|(own, _)| Name::new(Kind::Volume, own));
+        for name in images.filter(|it| it.has_prefix(stack)).chain(volumes) {
+            if self.owner(&name).is_none() && !self.remains.contains_key(&name) {
                 self.leave(name, Some(stack));
             }
         }

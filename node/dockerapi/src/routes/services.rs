@@ -199,7 +199,7 @@ pub async fn update(mut call: Call) -> Answer {
         let ignored = super::restrictions::check(&call, &spec, Some(&current), auth.as_ref());
         warnings.extend(ignored.await?);
         warnings.extend(gateway::check_certificates(&call, Some(&current), &spec).await?);
-        super::stopped_services::keep_volumes(&call, &current, &mut spec).await?;
+        warnings.extend(super::stopped_services::keep_volumes(&call, &current, &mut spec).await?);
     }
     let write = Write::UpdateService {
         id: current.id,

@@ -12,7 +12,7 @@ use super::{
 use super::{TreeDigest, ZEROS, at, join, random, write_message};
 use ring::aead::{AES_128_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use std::collections::HashMap;
-use std::ffi::CString;
+use std::ffi::{CString, OsString};
 use std::fs::File;
 use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
@@ -45,6 +45,8 @@ pub(super) type Unchanged<'a> = &'a dyn Fn(&[u8], (u64, u64), &File) -> Vec<Rang
 /// See the module's documentation.
 pub struct Sender {
     pub(super) source: PathBuf,
+    /// Name of a source that is a regular file.
+    name: OsString,
     /// Directory for the manifests.
     scratch: PathBuf,
     manifest: Reader,
@@ -68,6 +70,11 @@ impl Sender {
         Self::with(source, scratch, random()?, empty.into_reader()?)
     }
 
+    /// Sends a source that is a regular file under this name.
+    pub fn name_file(&mut self, name: &str) {
+        self.name = name.into();
+    }
+
     /// Continues after the pass that [`Self::save`] has recorded.
     pub fn load(source: &Path, scratch: &Path, mut saved: File) -> io::Result<Self> {
         let mut secret = [0; 16];
@@ -85,6 +92,7 @@ impl Sender {
         let key = UnboundKey::new(&AES_128_GCM, &secret).map_err(io::Error::other)?;
         Ok(Self {
             source: source.to_owned(),
+            name: source.file_name().unwrap_or_default().to_owned(),
             scratch: scratch.to_owned(),
             manifest,
             secret,
@@ -163,8 +171,7 @@ impl Sender {
         out: &mut impl Write,
         progress: &mut dyn FnMut(u64) -> io::Result<()>,
     ) -> io::Result<bool> {
-        let name = self.source.file_name().unwrap_or_default();
-        let name = CString::new(name.as_encoded_bytes())?;
+        let name = CString::new(self.name.as_encoded_bytes())?;
         self.trusted = self.settled;
         let mut walk = Walk {
             new: Writer::new(&self.scratch)?,

@@ -78,10 +78,25 @@ struct Running {
 impl NetShim {
     /// `directory` is `<exec root>/net`. Starts nothing.
     pub fn new(binary: Arc<Binary>, user: Option<User>, directory: PathBuf) -> Arc<Self> {
+        let router = Some(directory.join("router"));
+        Self::at(binary, user, ShimPaths { directory, router })
+    }
+
+    /// The same for a process that serves no container, and so needs no root.
+    pub(crate) fn without_router(
+        binary: Arc<Binary>,
+        user: Option<User>,
+        directory: PathBuf,
+    ) -> Arc<Self> {
+        let router = None;
+        Self::at(binary, user, ShimPaths { directory, router })
+    }
+
+    fn at(binary: Arc<Binary>, user: Option<User>, paths: ShimPaths) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             binary,
             user,
-            paths: ShimPaths { directory },
+            paths,
             slot: tokio::sync::Mutex::default(),
             process: watch::Sender::new(0),
             me: me.clone(),
@@ -371,7 +386,10 @@ fn is_used(state: &State) -> bool {
 /// Returns true for commands that processes of all versions understand: those that end the service
 /// for containers.
 fn is_in_all_contracts(command: &Command) -> bool {
-    let is_newer = matches!(command, Command::Forget(_) | Command::Served(_));
+    let is_newer = matches!(
+        command,
+        Command::Forget(_) | Command::Served(_) | Command::SignedOff(_)
+    );
     matches!(command, Command::State) || (only_ends(command) && !is_newer)
 }
 
@@ -385,5 +403,6 @@ fn only_ends(command: &Command) -> bool {
             | Command::Drain { .. }
             | Command::Exit
             | Command::Served(_)
+            | Command::SignedOff(None)
     )
 }

@@ -22,6 +22,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct ShimPaths {
     /// `<exec root>/net`
     pub directory: PathBuf,
+    /// Path of the router namespace.
+    pub router: Option<PathBuf>,
 }
 
 impl ShimPaths {
@@ -40,11 +42,6 @@ impl ShimPaths {
     /// Last lines of the log, for an error text.
     pub(super) fn log_tail(&self) -> String {
         log_tail(&self.log())
-    }
-
-    /// Path of the router namespace.
-    fn router(&self) -> PathBuf {
-        self.directory.join("router")
     }
 
     pub(super) fn remove_sockets(&self) {
@@ -66,7 +63,8 @@ pub(super) async fn start(
         files::directory(&own.directory, 0o700)?;
         own.remove_sockets();
         let _ = files::remove(&own.log());
-        namespace::ensure(&own.router())
+        (own.router.as_deref())
+            .map_or(Ok(()), namespace::ensure)
             .map_err(|e| Error::io("make the network between containers", &e))
     })
     .await??;
@@ -97,11 +95,10 @@ fn spawn(binary: &Binary, user: Option<User>, paths: &ShimPaths) -> Result<Proce
     let log = open_log(&path, true)
         .map_err(|e| Error::io(format_args!("write {}", path.display()), &e))?;
     let mut command = binary.command(SUBCOMMAND, None, None);
-    command
-        .arg("--folder")
-        .arg(&paths.directory)
-        .arg("--router")
-        .arg(paths.router());
+    command.arg("--folder").arg(&paths.directory);
+    if let Some(router) = &paths.router {
+        command.arg("--router").arg(router);
+    }
     if let Some(User { uid, gid }) = user {
         command.arg("--user").arg(format!("{uid}:{gid}"));
     }

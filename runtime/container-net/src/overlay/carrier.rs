@@ -82,7 +82,7 @@ fn checked(result: libc::c_int) -> io::Result<()> {
 }
 
 /// Joins the daemon's UDP port. The socket receives all datagrams that are not QUIC.
-pub(super) fn join_port(addr: SocketAddr) -> io::Result<OwnedFd> {
+pub(crate) fn join_port(addr: SocketAddr) -> io::Result<OwnedFd> {
     use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
     let family = if addr.is_ipv4() {
         AddressFamily::INET

@@ -43,6 +43,7 @@ mod sync;
 mod tests;
 
 pub use attachments::Attachments;
+pub(crate) use carrier::join_port;
 pub use drain::drain;
 pub(crate) use local::{LocalContainer, LocalRows};
 pub use probe::routes;

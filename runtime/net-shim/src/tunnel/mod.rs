@@ -10,6 +10,7 @@
 
 mod codec;
 mod join;
+pub mod knocks;
 mod offload;
 mod packet;
 mod parts;

@@ -89,8 +89,7 @@ impl Receiving<'_> {
         let chains = buffer.chunks_exact_mut(BUFFER).zip(received).take(number);
         for (bytes, meta) in chains {
             let bytes = bytes.get_mut(..meta.len).unwrap_or_default();
-            if let Some(echo) = wsw_api::presence::echo(bytes) {
-                state.port.answer(&meta, &echo);
+            if super::knocks::answer(&state.port, &state.shared, &meta, bytes) {
                 continue;
             }
             let mut newest = None;

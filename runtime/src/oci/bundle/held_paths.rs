@@ -140,7 +140,8 @@ mod tests {
         let entries =
             ["rprivate", "rshared"].map(|mode| entries::bind("/x", &granted, &["rbind", mode]));
         fs::write(bundle.join(CONFIG), json!({"mounts": entries}).to_string()).unwrap();
-        let (node, task) = (NodePaths::new(&top, &top), TaskId::default());
+        let volumes = crate::volumes::Volumes::open(top.join("volumes"), 0o700).unwrap();
+        let (node, task) = (NodePaths::new(&top, &volumes), TaskId::default());
         node.note_grants(task);
         let open = || OpenPaths::of(task, vec![granted.clone()], &node);
         let shows = |paths: OpenPaths, name: &str| {

@@ -151,13 +151,13 @@ impl MountInputs<'_> {
 
     /// Checks a path of the node, and opens it if a user could replace it.
     fn of_node(&self, mount: &Mount, path: &Path, create: bool) -> Result<Option<Source>> {
-        self.paths.check_kept(self.request, path)?;
-        let opened = source::guarded(path, self.paths.take(self.request, mount, path))?;
-        if opened.is_none() {
-            source::exists(path, create)?;
-        }
-        self.paths.note_kept(self.request, path)?;
-        Ok(opened)
+        self.paths.keeping_data(self.request, path, || {
+            let opened = source::guarded(path, self.paths.take(self.request, mount, path))?;
+            if opened.is_none() {
+                source::exists(path, create)?;
+            }
+            Ok(opened)
+        })
     }
 
     fn volume(&self, index: usize, mount: &Mount) -> Result<oci::Mount> {
@@ -417,7 +417,7 @@ mod tests {
             starts: true,
             has_rro: &|| true,
             roots: &Roots::default(),
-            paths: &NodePaths::new(dir.path(), &dir.path().join("volumes")),
+            paths: &NodePaths::new(dir.path(), &volumes),
         };
         let found = json!(find(&inputs, &list(&request, &[], &[])).unwrap());
         assert_eq!(found[0]["options"], json!(["rbind", "rw", "private"]));

@@ -283,7 +283,8 @@ impl Swarm {
             let host = &mut self.hosts[number];
             if !host.is_connected() {
                 if host.is_signed_off {
-                    self.sessions.answered(host.node(), now());
+                    let news = self.sessions.answered(&self.store, host.node(), now());
+                    self.changes.extend(news);
                 }
                 continue;
             }

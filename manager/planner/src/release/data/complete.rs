@@ -10,7 +10,7 @@ use wsw_api::error::{Error, Result};
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::labels::{IMAGE_MOUNT, SCOPE};
 use wsw_api::object::Service;
-use wsw_api::spec::{MountKind, ServiceMode, ServiceSpec};
+use wsw_api::spec::{Mount, MountKind, ServiceMode, ServiceSpec};
 use wsw_api::volume::data::Data;
 use wsw_api::volume::settings;
 
@@ -28,16 +28,24 @@ pub struct Hints {
     pub overlaps: (bool, bool),
 }
 
+/// What a user is told of a completed spec.
+#[derive(Debug, Default)]
+pub struct Remarks {
+    pub warnings: Vec<String>,
+    /// Files that the release would lose.
+    pub doubts: Vec<String>,
+}
+
 /// Completes the spec of a service. `own_volume` returns the name of a task's anonymous volume at a
-/// target. Returns warnings.
+/// target.
 pub fn complete(
     view: &Store,
     spec: &mut ServiceSpec,
     hints: &Hints,
     own_volume: &dyn Fn(TaskId, &str) -> String,
-) -> Vec<String> {
+) -> Remarks {
     if !view.claims_volumes() {
-        return Vec::new();
+        return Remarks::default();
     }
     let service = view.service_by_name(&spec.annotations.name).map(|it| &**it);
     let current = service.map(|it| &*it.spec);
@@ -48,13 +56,16 @@ pub fn complete(
                 "the anonymous volume at {target} lasts only as long as its task; deploy any change of the service to keep it, or mark it as a cache with the label {SCOPE}=node"
             )
         };
-        return targets.iter().map(warn).collect();
+        return Remarks {
+            warnings: targets.iter().map(warn).collect(),
+            doubts: Vec::new(),
+        };
     }
     // Clients choose `start-first` by themselves only for a service without such a mount.
     let mut mounts = spec.task.container.mounts.iter();
     let has_asked =
         mounts.any(|it| it.kind != MountKind::Tmpfs && !it.read_only && !it.source.is_empty());
-    let warnings = name_volumes(view, spec, targets, hints, own_volume);
+    let doubts = name_volumes(view, spec, targets, hints, own_volume);
     let uses = kept::uses(spec);
     if uses.iter().any(|it| !it.is_per_node) {
         kept::give_one_home(spec);
@@ -69,7 +80,27 @@ pub fn complete(
             }
         }
     }
-    warnings
+    Remarks {
+        warnings: Vec::new(),
+        doubts,
+    }
+}
+
+/// Keeps the volumes that a release or a stop has named, in a spec from elsewhere that lacks them. A release shows
+/// such volumes in its plan instead. Returns their targets.
+pub fn keep_named(current: &ServiceSpec, spec: &mut ServiceSpec) -> Vec<String> {
+    let mut mounts = current.task.container.mounts.clone();
+    mounts.retain(|mount| {
+        let new = kept::mount_at(spec, &mount.target);
+        let places = new.and_then(Mount::labels).into_iter();
+        kept::is_named_by_release(mount)
+            && new.is_none_or(kept::is_anonymous)
+            && !settings::is_per_node(places.chain([&spec.annotations.labels]))
+    });
+    for mount in &mounts {
+        kept::name_volume(spec, &mount.target, mount.source.clone());
+    }
+    mounts.into_iter().map(|it| it.target).collect()
 }
 
 /// Gives the anonymous volumes at these targets lasting names. Returns a warning for each whose files are not kept.
@@ -140,7 +171,7 @@ pub fn restore(
     view: &Store,
     spec: &mut ServiceSpec,
     own_volume: &dyn Fn(TaskId, &str) -> String,
-) -> Vec<String> {
+) -> Remarks {
     let is_complete = spec.annotations.labels.contains_key(SCOPE);
     if let Some(service) = view.service_by_name(&spec.annotations.name) {
         *spec = Arc::unwrap_or_clone(kept::for_rollback(&Arc::new(spec.clone()), &service.spec));
@@ -151,6 +182,16 @@ pub fn restore(
         overlaps: (is_complete, is_complete),
     };
     complete(view, spec, &hints, own_volume)
+}
+
+/// True if tasks of a service may have left files in the volumes of its image that are to be kept.
+pub fn may_have_files(view: &Store, service: &Service) -> bool {
+    let spec = &service.spec;
+    !spec.mode.is_job()
+        && !settings::is_per_node([&spec.annotations.labels])
+        && view
+            .tasks_of_service(&service.id)
+            .any(|it| volumes::has_run(it))
 }
 
 /// Claims the anonymous volumes of a service that a release removes, and that no release has named: they

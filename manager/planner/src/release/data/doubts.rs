@@ -2,10 +2,12 @@
 //!
 //! Never: refuses a release. A client that nobody watches asks for `--force`.
 
-use crate::{Store, kept};
-use wsw_api::access::stack_of;
+use super::{Fate, Line, Placed, Survey};
+use crate::{Store, kept, volumes};
+use wsw_api::access::{Kind, Name, nearest_stack, stack_of};
 use wsw_api::labels::{BACKUP_PATHS, SCOPE};
 use wsw_api::spec::{Mount, MountKind, ServiceSpec};
+use wsw_api::volume::data::Data;
 
 fn written(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
     let mounts = spec.task.container.mounts.iter();
@@ -34,18 +36,40 @@ fn of_mounts(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
     doubts
 }
 
+/// Returns the targets at which a rollback gives a service the data that it had earlier, in place of the current data.
+fn exchanged(old: &ServiceSpec, new: &ServiceSpec) -> Vec<String> {
+    let pairs = written(old).filter_map(|now| {
+        let earlier = written(new).find(|it| it.target == now.target)?;
+        Some((now, earlier)).filter(|_| earlier.source != now.source)
+    });
+    let describe = |(now, earlier): (&Mount, &Mount)| {
+        format!(
+            "its data at {} changes from {} to {}",
+            now.target, now.source, earlier.source
+        )
+    };
+    pairs.map(describe).collect()
+}
+
 /// Returns the paths of a project that a service begins to write to, while another project does.
-fn taken_paths(view: &Store, old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<String> {
+fn taken_paths(
+    (view, survey): (&Store, &Survey),
+    old: Option<&ServiceSpec>,
+    new: &ServiceSpec,
+) -> Vec<String> {
     let writes = |spec: &ServiceSpec, path: &str| written(spec).any(|it| it.source == path);
     let is_project = |spec: &ServiceSpec| spec.annotations.labels.contains_key(BACKUP_PATHS);
+    let node = kept::pinned(new);
     let is_taken = |path: &str| {
-        view.services().any(|it| {
-            is_project(&it.spec)
-                && stack_of(&it.spec.annotations.labels) != stack_of(&new.annotations.labels)
-                && kept::pinned(&it.spec) == kept::pinned(new)
-                && writes(&it.spec, path)
+        let names = survey.names_of(&Data::Path(path.to_owned()), node);
+        view.services().map(|it| &*it.spec).any(|it| {
+            is_project(it)
+                && stack_of(&it.annotations.labels) != Some(&survey.stack)
+                && kept::pinned(it) == node
+                && names.iter().any(|name| writes(it, name.name()))
         })
     };
+
     let paths = written(new).filter(|it| it.kind == MountKind::Bind && is_project(new));
     let paths = paths.map(|it| it.source.as_str());
     paths
@@ -54,12 +78,63 @@ fn taken_paths(view: &Store, old: Option<&ServiceSpec>, new: &ServiceSpec) -> Ve
         .collect()
 }
 
-/// Returns what is doubtful about the next version of a service.
-pub fn doubts(view: &Store, new: &ServiceSpec) -> Vec<String> {
-    let name = &new.annotations.name;
-    let old = view.service_by_name(name).map(|it| &*it.spec);
-    let mut all = old.map(|old| of_mounts(old, new)).unwrap_or_default();
-    all.extend(taken_paths(view, old, new));
-    let named = all.into_iter().map(|it| format!("service {name}: {it}"));
-    named.collect()
+/// Returns the paths that have other files than a removed service has left there.
+fn replaced_paths(survey: &Survey, placed: &Placed) -> Vec<String> {
+    let describe = |line: &Line| {
+        let mut holders = survey.holders(&line.data);
+        let (_, found) = holders.find(|it| Some(it.0) == line.node)?;
+        let is_replaced = found.has_files && found.loss.is_some();
+        is_replaced.then(|| format!("{} lacks the files that services have had there", line.data))
+    };
+    placed.lines.iter().filter_map(describe).collect()
+}
+
+/// Finds the volumes of a removed stack that its next release leaves unused, while it begins others.
+fn forgotten(view: &Store, stack: &str, placed: &Placed) -> Option<String> {
+    let mut lines = placed.lines.iter();
+    let new = lines.find(|it| it.fate == Fate::New && matches!(it.data, Data::Volume(_)))?;
+    if view.services_of(stack).next().is_some() {
+        return None;
+    }
+
+    let (mut uses, mut stacks) = (volumes::Uses::new(view), view.stacks());
+    stacks.insert(stack);
+    // Without grants no owner is on record. With them a user must not learn the names of others.
+    let goes_by_name = view.guarded(Some(stack)).is_none();
+    let mut claims = view.volume_claims().filter(|it| it.has_data());
+    let unused = claims.find(|claim| {
+        let name = Name::new(Kind::Volume, &*claim.name);
+        let heir = || view.remains().get(&name)?.heir.as_deref();
+        let nearest = || {
+            let fits = goes_by_name && name.has_prefix(stack);
+            fits.then(|| nearest_stack(&name, stacks.iter().copied()))?
+        };
+        view.owner(&name).or_else(heir).or_else(nearest) == Some(stack)
+            && placed.lines.iter().all(|it| it.data.name() != claim.name)
+            && uses.of(&claim.name).services.is_empty()
+    })?;
+    Some(format!(
+        "{} starts empty, and the stack's earlier volume {} stays unused",
+        new.data, unused.name
+    ))
+}
+
+/// Returns what is doubtful about the next versions of a stack's services.
+pub fn doubts<'a>(
+    view: &Store,
+    (survey, placed): (&Survey, &Placed),
+    specs: impl IntoIterator<Item = &'a ServiceSpec>,
+    is_rollback: bool,
+) -> Vec<String> {
+    let compare = if is_rollback { exchanged } else { of_mounts };
+    let of_service = |new: &ServiceSpec| {
+        let name = &new.annotations.name;
+        let old = view.service_by_name(name).map(|it| &*it.spec);
+        let mut all = old.map(|old| compare(old, new)).unwrap_or_default();
+        all.extend(taken_paths((view, survey), old, new));
+        Vec::from_iter(all.iter().map(|it| format!("service {name}: {it}")))
+    };
+    let all = specs.into_iter().flat_map(of_service);
+    let all = all.chain(replaced_paths(survey, placed));
+    all.chain(forgotten(view, &survey.stack, placed)).collect()
 }

@@ -195,8 +195,10 @@ pub fn questions<'a>(
         for it in &unit.uses {
             let location = known(view, &before, &unit, it);
             let is_used = before.is_used(&it.data);
+            // A project's directory on this very node may be a new clone.
+            let is_here = |home| matches!(it.data, Data::Path(_)) && survey.here == Some(home);
             match location.and_then(Location::node) {
-                Some(_) if is_used => continue,
+                Some(home) if is_used && !is_here(home) => continue,
                 Some(home) => drop(nodes.insert(home)),
                 None if location.is_none() && !unit.is_untouched() => asks_all = true,
                 None if survey.external.contains(it.data.name()) && !is_used => asks_all = true,
@@ -223,6 +225,13 @@ impl Survey {
                 Answer::Has(all) => Some((*node, all.get(data)?)),
                 Answer::TooOld => None,
             })
+    }
+
+    /// Returns the same data under each name that it has had on a node.
+    pub(super) fn names_of(&self, data: &Data, node: Option<NodeId>) -> Vec<Data> {
+        let found = self.holders(data).filter(|it| Some(it.0) == node);
+        let others = found.flat_map(|(_, found)| found.other_names.iter().cloned());
+        others.map(Data::Path).chain([data.clone()]).collect()
     }
 
     /// Returns the nodes that cannot be asked.

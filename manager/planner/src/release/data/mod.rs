@@ -17,7 +17,9 @@ mod place;
 mod tests;
 
 pub use crate::kept::is_named_by_release;
-pub use complete::{Hints, complete, keep_stopped, leave_behind, restore};
+pub use complete::{
+    Hints, Remarks, complete, keep_named, keep_stopped, leave_behind, may_have_files, restore,
+};
 pub use doubts::doubts;
 pub use locate::questions;
 pub use place::place;

@@ -237,6 +237,13 @@ impl Placing<'_> {
         let is_in_use = self.before.is_used(data)
             && (claim.is_some()
                 || node.is_some_and(|node| self.before.nodes(unit.name(), data).contains(&node)));
+        let is_own = it.writes && !it.is_per_node && self.before.is_used_by(unit.name(), data);
+        if let Some(why) = found.and_then(|found| found.loss.as_ref().filter(|_| is_own)) {
+            return Err(format!("it has had its data in {}, but {why}", data.name()));
+        }
+        for earlier in found.iter().flat_map(|found| &found.other_names) {
+            self.check_renamed(unit, &Data::Path(earlier.clone()))?;
+        }
         let is_empty = matches!(answer, Some(Answer::Has(_)))
             && found.is_none_or(|found| !found.has_files && !found.is_storage)
             && claim.is_none_or(|claim| claim.state != ClaimState::Lost);
@@ -283,6 +290,22 @@ impl Placing<'_> {
         Ok(())
     }
 
+    /// Refuses a path to a new user while the stack has it under an earlier name. A release would not know that one
+    /// service has to stop before the other starts.
+    fn check_renamed(&self, unit: &Unit<'_>, earlier: &Data) -> Result<(), String> {
+        let mut users = self.before.units.iter().filter(|(service, own)| {
+            self.view.running_tasks(&service.id) > 0
+                && (own.uses.iter()).any(|it| it.writes && it.data == *earlier)
+        });
+        match users.next() {
+            Some((service, _)) if !self.before.is_used_by(unit.name(), earlier) => Err(format!(
+                "service {} still writes to its files as {earlier}; stop it first, or deploy the move alone",
+                service.name()
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// Adds the lines of the data that services write to now, and will not use afterwards.
     fn add_left_behind(&mut self) {
         let mut left = Vec::new();
@@ -296,7 +319,8 @@ impl Placing<'_> {
                 let only = nodes.first().filter(|_| nodes.len() == 1);
                 let node = claim.map(|claim| claim.node).or(only.copied());
                 let stays = |line: &Line| {
-                    line.data.overlaps(data)
+                    let names = self.survey.names_of(&line.data, line.node);
+                    names.iter().any(|it| it.overlaps(data))
                         && line.node.zip(node).is_none_or(|(new, old)| {
                             // A node that has joined again has another ID.
                             new == old

@@ -70,7 +70,8 @@ impl Site {
         let view = self.world.store.clone();
         self.warnings.clear();
         for spec in &mut specs {
-            let warnings = complete(&view, spec, &self.hints, &|_, _| "earlier".to_owned());
+            let remarks = complete(&view, spec, &self.hints, &|_, _| "earlier".to_owned());
+            let warnings = [remarks.warnings, remarks.doubts].concat();
             self.warnings.extend(warnings);
         }
         let mut survey = Survey {
@@ -430,14 +431,15 @@ fn plan_warns_of_tasks_that_would_wait() {
 }
 
 #[test]
-fn other_commands_warn_before_they_drop_a_kept_volume() {
+fn other_commands_keep_a_named_volume_unless_it_is_a_cache() {
     let mut site = Site::new(&[]);
     let db = service("db", &[""]);
     site.deploy(vec![db.clone()]).unwrap();
-    let check = crate::control::service_volumes::check_service;
-    let warnings = check(&site.world.store, Some(site.spec("db")), &db).unwrap();
-    assert!(
-        warnings[0].contains("/data0 is no longer mounted"),
-        "{warnings:?}"
-    );
+    let (mut plain, mut cache) = (db.clone(), db);
+    (cache.annotations.labels).insert(SCOPE.into(), "node".into());
+
+    assert_eq!(super::keep_named(site.spec("db"), &mut plain), ["/data0"]);
+    let source = |spec: &ServiceSpec| spec.task.container.mounts[0].source.clone();
+    assert_eq!(source(&plain), source(site.spec("db")));
+    assert!(super::keep_named(site.spec("db"), &mut cache).is_empty());
 }

@@ -196,7 +196,10 @@ async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
     for data in &asked {
         let mut found = Found::default();
         let path = match data {
-            Data::Path(path) => PathBuf::from(path),
+            Data::Path(path) => {
+                found = call.backend.past_of(path).await;
+                PathBuf::from(path)
+            }
             Data::Volume(name) | Data::Storage(name) => {
                 let Some(volume) = call.backend.volume(name) else {
                     continue;
@@ -211,10 +214,11 @@ async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
             }
         };
         if !found.is_storage {
-            let Some(has_files) = has_files(path).await else {
-                continue;
-            };
-            found.has_files = has_files;
+            match has_files(path).await {
+                Some(has_files) => found.has_files = has_files,
+                None if found.loss.is_some() => {}
+                None => continue,
+            }
         }
         let writers = (running.iter())
             .filter(|(.., uses)| uses.iter().any(|it| it.writes && it.data.overlaps(data)));

@@ -17,6 +17,8 @@ use wsw_api::reference::name_and_digest;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::Part;
 use wsw_api::spec::{Platform, TaskSpec};
+use wsw_api::volume::settings::is_per_node;
+use wsw_api::{Class, Error};
 use wsw_engine_types::release::{ReleaseRequest, ReleasedService};
 use wsw_planner::Store;
 use wsw_planner::release::data::Hints;
@@ -59,6 +61,7 @@ pub(super) async fn pin(
     call: &Call,
     view: &Store,
     request: &mut ReleaseRequest,
+    doubts: &mut Vec<String>,
 ) -> Result<Vec<String>, ApiError> {
     let (mut wanted, mut looked_up) = (BTreeMap::new(), Vec::new());
     let stack = view.guarded(Some(&call.name));
@@ -124,6 +127,10 @@ pub(super) async fn pin(
                 );
             }
             (Some(Err(error)), None) => {
+                // No node will get an image that its registry denies, but one that fails may answer them.
+                if error.class == Class::Unavailable {
+                    doubts.extend(unknown_volumes(service, error));
+                }
                 warnings.insert(format!(
                     "each node has to find an image by its name: {error}"
                 ));
@@ -134,7 +141,7 @@ pub(super) async fn pin(
     let missing = || found.values().filter_map(|found| found.as_ref().err());
     // A source tries again later. Its release would wait for the registry, and fail.
     let is_source = call.user.as_ref().is_some_and(|user| user.is_source());
-    if let Some(error) = missing().find(|it| is_source && it.class == wsw_api::Class::Unavailable) {
+    if let Some(error) = missing().find(|it| is_source && it.class == Class::Unavailable) {
         return Err(error.clone().into());
     }
     Ok(Vec::from_iter(warnings))
@@ -182,12 +189,23 @@ pub(super) async fn pin_mounts(call: &Call, view: &Store, request: &mut ReleaseR
     }
 }
 
+/// Returns the doubt about a service whose image cannot be read, unless its volumes are a cache.
+fn unknown_volumes(service: &ReleasedService, error: &Error) -> Option<String> {
+    let spec = service.spec();
+    (!is_per_node(&spec.labels)).then(|| {
+        format!(
+            "service {}: volumes that its image declares may not be kept, because it cannot be read: {error}",
+            spec.name()
+        )
+    })
+}
+
 /// Returns what the images and the request say about the data of each service, by its name.
 pub(super) async fn hints(
     call: &Call,
     view: &Store,
     request: &ReleaseRequest,
-    warnings: &mut Vec<String>,
+    doubts: &mut Vec<String>,
 ) -> BTreeMap<String, Hints> {
     let running = |service: &ReleasedService| {
         let current = view.service_by_name(service.spec().name())?;
@@ -209,12 +227,9 @@ pub(super) async fn hints(
     let volumes = |image: &str| found.get(image)?.as_ref().ok().cloned();
     let hint = |service: &ReleasedService| {
         let (name, image, running) = (service.spec().name(), image(service), running(service));
-        // An image without a digest has a warning already.
         let is_new = image.contains('@') && running.as_deref() != Some(image);
         if let Some(Err(error)) = found.get(image).filter(|_| is_new) {
-            warnings.push(format!(
-                "service {name}: volumes that its image declares may not be kept, because it cannot be read: {error}"
-            ));
+            doubts.extend(unknown_volumes(service, error));
         }
         let hints = Hints {
             image_volumes: volumes(image),

@@ -109,9 +109,16 @@ pub async fn create(mut call: Call) -> Answer {
     // The whole state: ports, subnets and names are those of the swarm.
     let view = call.backend.view().await?;
     let number = release::next_number(&view, &call.name)?;
-    let mut warnings = images::pin(&call, &view, &mut request).await?;
+    let mut doubts = Vec::new();
+    let mut warnings = images::pin(&call, &view, &mut request, &mut doubts).await?;
     images::pin_mounts(&call, &view, &mut request).await;
-    let hints = images::hints(&call, &view, &request, &mut warnings).await;
+    let hints = images::hints(&call, &view, &request, &mut doubts).await;
+    if let Some(doubt) =
+        (doubts.first()).filter(|_| call.user.as_ref().is_some_and(|it| it.is_source()))
+    {
+        // A source tries again later.
+        return Err(Error::unavailable(doubt.clone()).into());
+    }
     let trial = Trial::run(&call, &view, (&request, &hints)).await?;
     if call.restricted().is_some() {
         // Before anything is stored.
@@ -133,6 +140,7 @@ pub async fn create(mut call: Call) -> Answer {
     warnings.extend(images::review(&call, &view, &request, &trial.parts).await?);
     warnings.extend(images::check_restrictions(&call, &view, &request, &trial.parts).await?);
     plan.warnings.extend(warnings);
+    plan.doubts.extend(doubts);
     if request
         .token
         .as_ref()

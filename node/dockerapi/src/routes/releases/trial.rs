@@ -8,7 +8,7 @@ use super::{data, images};
 use crate::call::Call;
 use crate::convert::{changed_settings, payload, service};
 use crate::error::ApiError;
-use crate::routes::{hidden_passwords, ownership, service_networks};
+use crate::routes::{hidden_passwords, service_networks, stopped_services};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -164,17 +164,16 @@ impl Trial {
             spec.task.force_update =
                 (view.service_by_name(&name)).map_or(0, |it| it.spec.task.force_update);
             let own_volume = |task, target: &str| call.backend.own_volume(task, target);
-            let warnings = match hints.get(&name) {
+            let remarks = match hints.get(&name) {
                 Some(hints) => kept::complete(view, &mut spec, hints, &own_volume),
                 None => kept::restore(view, &mut spec, &own_volume),
             };
             if let Some(given) = given.get(name.as_str()) {
                 release::add_defaults(view, &mut spec, given.spec().task().restart.is_some());
             }
-            let named = warnings
-                .iter()
-                .map(|text| format!("service {name}: {text}"));
-            self.warnings.extend(named);
+            let named = |text: &String| format!("service {name}: {text}");
+            self.warnings.extend(remarks.warnings.iter().map(named));
+            self.doubts.extend(remarks.doubts.iter().map(named));
             let mounts = spec.task.container.mounts.iter();
             let filled = mounts.filter(|it| {
                 it.labels()
@@ -210,13 +209,25 @@ impl Trial {
                 .try_for_each(|spec| leftover.check(view, node, spec))?;
         }
         let mut placed = kept::place(view, &survey, &mut specs)?;
-        self.doubts = specs.iter().flat_map(|it| kept::doubts(view, it)).collect();
+        let (placed_specs, is_rollback) =
+            (specs.iter().map(|it| &**it), request.restores.is_some());
+        (self.doubts).extend(kept::doubts(
+            view,
+            (&survey, &placed),
+            placed_specs,
+            is_rollback,
+        ));
         for service in view
             .services_of(&call.name)
             .filter(|it| matches!(wanted.get(it.name()), Some((None, _))))
         {
-            let image = &service.spec.task.container.image;
-            let declared = ownership::look_up_volumes(call, image, None).await;
+            let declared = stopped_services::declared_volumes(call, view, service).await;
+            if let Err(error) = &declared {
+                self.doubts.push(format!(
+                    "service {}: the volumes of its image are not known, and would be deleted: {error}",
+                    service.name()
+                ));
+            }
             let own_volume = |task, target: &str| call.backend.own_volume(task, target);
             kept::leave_behind(
                 view,

@@ -1,0 +1,237 @@
+//! The paths of this node in which services have had their data.
+//!
+//! Invariant: a task of such a service does not start while its path is gone, or is the bare mount point of a disk.
+//! Nor does it start while the path has its [`marker`], or after a new clone of its project has replaced it.
+//! An empty directory that a person has made is taken as it is. So is one whose files were deleted, because a task may
+//! have done that.
+
+mod record;
+
+pub(crate) use record::{GIT_PLACEHOLDERS, RESTORING, beside, marker};
+
+use parking_lot::Mutex;
+use record::{Kept, identity};
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use wsw_api::ServiceId;
+use wsw_api::labels::Labels;
+use wsw_api::runtime::{Error, Result};
+use wsw_api::spec::ContainerSpec;
+use wsw_api::volume::data::{self, Data};
+use wsw_archive::files;
+
+const RECORD: &str = "paths.json";
+/// Pause between two looks at the paths of tasks.
+const COUNT_INTERVAL: Duration = Duration::from_secs(10);
+/// Paths on record. Beyond that the oldest go, which belong to removed services on any but a huge node.
+const MAX_PATHS: usize = 10_000;
+const MAX_BYTES: u64 = 64 << 20;
+
+/// See the module's documentation. All calls that are not `async` block.
+#[derive(Debug)]
+pub(crate) struct KeptPaths {
+    file: PathBuf,
+    /// What the file has, oldest first; none until it was read.
+    records: Mutex<Option<Arc<[Kept]>>>,
+    /// The paths that tasks have had since the daemon started.
+    used: Mutex<BTreeSet<PathBuf>>,
+}
+
+/// Returns the paths that a service writes to, unless it calls them a cache.
+pub(crate) fn written(container: &ContainerSpec, labels: &Labels) -> Vec<PathBuf> {
+    let uses = data::uses(container, labels).into_iter();
+    let kept = uses.filter(|it| it.writes && !it.is_per_node && matches!(it.data, Data::Path(_)));
+    kept.map(|it| it.data.name().into()).collect()
+}
+
+fn read(file: &Path) -> Result<Vec<Kept>> {
+    let all = match files::read_bounded(file, MAX_BYTES) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        text => text.and_then(|text| Ok(serde_json::from_slice(&text)?)),
+    };
+    all.map_err(|error| Error::io(format_args!("read {}", file.display()), &error))
+}
+
+impl KeptPaths {
+    pub(crate) fn new(data_root: &Path) -> Arc<Self> {
+        Arc::new(Self {
+            file: data_root.join(RECORD),
+            records: Mutex::default(),
+            used: Mutex::default(),
+        })
+    }
+
+    fn records(&self) -> Result<Arc<[Kept]>> {
+        self.load(&mut self.records.lock())
+    }
+
+    fn load(&self, known: &mut Option<Arc<[Kept]>>) -> Result<Arc<[Kept]>> {
+        match known {
+            Some(all) => Ok(all.clone()),
+            None => Ok(known.insert(read(&self.file)?.into()).clone()),
+        }
+    }
+
+    /// Notes what tasks write to their paths, for as long as this exists.
+    pub(crate) fn watch(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
+        let this = Arc::downgrade(self);
+        async move {
+            loop {
+                tokio::time::sleep(COUNT_INTERVAL).await;
+                let Some(this) = this.upgrade() else { return };
+                if this.used.lock().is_empty() {
+                    continue;
+                }
+                if let Ok(Err(error)) = files::blocking(move || this.count()).await {
+                    tracing::debug!(%error, "cannot record the size of a path");
+                }
+            }
+        }
+    }
+
+    fn count(&self) -> Result<()> {
+        let (all, used) = (self.records()?, self.used.lock().clone());
+        let own = all.iter().filter(|it| used.contains(&it.path));
+        self.add(own.filter_map(Kept::with_news).collect())
+    }
+
+    /// Returns the reason why a path lacks the files that services have had in it.
+    pub(crate) fn loss(&self, path: &Path) -> Option<String> {
+        let all = self.records();
+        match all {
+            Ok(all) => all.iter().rfind(|it| it.path == path)?.loss(&all),
+            Err(error) => Some(error.to_string()),
+        }
+    }
+
+    /// Returns the paths under which services have written to this very file or directory.
+    pub(crate) fn names_of(&self, path: &Path) -> Vec<PathBuf> {
+        let own = identity(path);
+        let all = self.records().unwrap_or_default();
+        let same = all.iter().filter(|it| own.is_some() && it.identity == own);
+        same.map(|it| it.path.clone()).collect()
+    }
+
+    /// Holds a task back whose service has had files in this path.
+    pub(crate) fn check(&self, service: ServiceId, path: &Path) -> Result<()> {
+        let all = self.records()?;
+        let own = all.iter().find(|it| it.is_of(service, path));
+        // A service that was removed and created again has another ID. It may begin anew, but not beneath a disk.
+        let earlier = || all.iter().rfind(|it| it.path == path);
+        let known = own.or_else(|| earlier().filter(|it| it.unmounted().is_some()));
+        match known.and_then(|it| it.loss(&all)) {
+            Some(why) => Err(Error::Waiting(format!(
+                "the service has had its data in {}, but {why}",
+                path.display()
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    /// Records a path that a task is about to get.
+    pub(crate) fn note(&self, service: ServiceId, path: &Path) -> Result<()> {
+        let (all, mut new) = (self.records()?, Kept::new(service, path));
+        let mut same = all.iter().filter(|it| it.identity == new.identity);
+        new.is_written = same.any(|it| it.is_written || it.content != new.content);
+        self.add(vec![new])
+    }
+
+    /// Accepts what a restore has put at a path.
+    pub(crate) fn accept(&self, path: &Path) -> Result<()> {
+        let all = self.records()?;
+        let own = all.iter().filter(|it| it.path == path);
+        self.add(own.map(|it| Kept::new(it.service, path)).collect())
+    }
+
+    /// Records the paths of services that have run without a record: on another machine, or under version 0.4.0.
+    pub(crate) async fn expect(self: Arc<Self>, paths: Vec<(ServiceId, PathBuf)>) -> Result<()> {
+        files::blocking(move || {
+            let known = self.records()?;
+            let all = paths.iter().map(|(service, path)| {
+                let own = known.iter().find(|it| it.is_of(*service, path));
+                own.cloned().unwrap_or_else(|| Kept::new(*service, path))
+            });
+            self.add(all.collect())
+        })
+        .await?
+    }
+
+    fn add(&self, new: Vec<Kept>) -> Result<()> {
+        (self.used.lock()).extend(new.iter().map(|it| it.path.clone()));
+        let mut records = self.records.lock();
+        let known = self.load(&mut records)?;
+        if new.iter().all(|it| known.contains(it)) {
+            return Ok(());
+        }
+
+        let (file, mut all) = (&self.file, known.to_vec());
+        all.retain(|old| !new.iter().any(|it| it.is_of(old.service, &old.path)));
+        all.extend(new);
+        all.drain(..all.len().saturating_sub(MAX_PATHS));
+        let written = serde_json::to_vec(&all).map_err(io::Error::from);
+        let written = written.and_then(|text| files::write_synced(file, &text, 0o600));
+        written.map_err(|error| Error::io(format_args!("write {}", file.display()), &error))?;
+        *records = Some(all.into());
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::record::tests::{make_untouched, set_modified};
+    use super::*;
+    use std::fs;
+    use std::time::SystemTime;
+
+    /// Makes the directory of a project, in place of an earlier one.
+    fn clone(top: &Path) -> PathBuf {
+        let project = top.join("shop");
+        let earlier = top.join(format!("old-{}", fs::read_dir(top).unwrap().count()));
+        let _ = fs::rename(&project, earlier);
+        fs::create_dir_all(project.join("db")).unwrap();
+        for name in ["db/README", "db/.gitkeep", "app.db", "app.conf"] {
+            fs::write(project.join(name), "seed").unwrap();
+            make_untouched(&project.join(name));
+        }
+        make_untouched(&project.join("db"));
+        project
+    }
+
+    #[test]
+    fn a_new_clone_lacks_what_tasks_have_written() {
+        let (top, service) = (tempfile::tempdir().unwrap(), ServiceId::default());
+        let (kept, project) = (KeptPaths::new(top.path()), clone(top.path()));
+        let paths = ["db", "app.db", "app.conf"].map(|it| project.join(it));
+        let waits = || paths.each_ref().map(|it| kept.check(service, it).is_err());
+        set_modified(&paths[1], SystemTime::UNIX_EPOCH);
+        (paths.iter()).for_each(|it| kept.note(service, it).unwrap());
+        fs::write(project.join("db/rows"), "row").unwrap();
+        fs::write(&paths[1], "seed, rows").unwrap();
+        kept.count().unwrap();
+
+        let moved = top.path().join("moved");
+        fs::rename(&project, &moved).unwrap();
+        assert_eq!(kept.names_of(&moved.join("db")), [&*paths[0]]);
+        kept.note(service, &moved.join("db")).unwrap();
+        assert!(kept.loss(&paths[0]).unwrap().contains("was moved to"));
+        clone(top.path());
+        kept.count().unwrap();
+        let knows_births = project.metadata().unwrap().created().is_ok();
+        assert_eq!(waits(), [true, true, false]);
+
+        fs::copy(moved.join("db/rows"), project.join("db/rows")).unwrap();
+        fs::copy(moved.join("app.db"), &paths[1]).unwrap();
+        assert_eq!(waits(), [false; 3]);
+
+        clone(top.path());
+        set_modified(&paths[0], SystemTime::UNIX_EPOCH);
+        assert_eq!(waits()[0], !knows_births);
+        set_modified(&paths[0], SystemTime::now() + Duration::from_secs(2));
+        assert_eq!(waits()[0], !knows_births);
+        kept.accept(&paths[1]).unwrap();
+        assert!(!waits()[1]);
+    }
+}

@@ -1,0 +1,289 @@
+//! What a node knows of one path, and whether the files of its tasks are still there. All calls block.
+
+use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+use serde::{Deserialize, Serialize};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+use wsw_api::ServiceId;
+
+/// Directory in a path that waits for its files from a backup, and that cannot be replaced as a whole.
+pub(crate) const RESTORING: &str = ".wsw-restoring";
+/// Files by which Git keeps a directory that has no data, and the levels of directories in which they are sought.
+pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
+const PLACEHOLDER_DEPTH: usize = 3;
+/// Entries of a directory that are looked at.
+const MAX_COUNTED: usize = 256;
+/// Time in which Git writes the files of one directory.
+const CHECKOUT_TIME: Duration = Duration::from_secs(1);
+
+/// Inode and time of birth, which tell a file or directory from another one in its place.
+pub(super) type Identity = (u64, Option<SystemTime>);
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Kept {
+    pub service: ServiceId,
+    pub path: PathBuf,
+    /// Where its file system was mounted.
+    disk: Option<PathBuf>,
+    /// For a path that is not meant to outlast a boot.
+    boot: Option<String>,
+    #[serde(default)]
+    pub identity: Option<Identity>,
+    /// That of its directory, which a new clone of the project replaces too.
+    #[serde(default)]
+    parent: Option<Identity>,
+    /// Most entries that it was seen to have since a task last got it.
+    #[serde(default)]
+    entries: u64,
+    /// What it had at that time.
+    #[serde(default)]
+    pub content: Content,
+    /// Tells data from settings.
+    #[serde(default)]
+    pub is_written: bool,
+}
+
+/// Returns the directory that makes the tasks of a path wait for a restore. That of a single file is beside it.
+pub(crate) fn marker(path: &Path) -> PathBuf {
+    match path.is_file() {
+        true => beside(path),
+        false => path.join(RESTORING),
+    }
+}
+
+pub(crate) fn beside(file: &Path) -> PathBuf {
+    let name = file.file_name().unwrap_or_default();
+    file.with_file_name(format!("{RESTORING}-{}", name.display()))
+}
+
+fn count_entries(path: &Path) -> u64 {
+    fs::read_dir(path).map_or(0, |all| all.take(MAX_COUNTED).count() as u64)
+}
+
+/// Summary of a file, or of the files right in a directory.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Content {
+    bytes: u64,
+    modified: Option<SystemTime>,
+}
+
+impl Content {
+    fn of(path: &Path) -> Self {
+        let entries = fs::read_dir(path).into_iter().flatten().flatten();
+        let all = entries.take(MAX_COUNTED).map(|it| it.metadata());
+        let all = all.chain([path.metadata()]).flatten();
+        all.filter(fs::Metadata::is_file)
+            .fold(Self::default(), |sum, file| Self {
+                bytes: sum.bytes.saturating_add(file.len()),
+                modified: sum.modified.max(file.modified().ok()),
+            })
+    }
+}
+
+/// True unless somebody has changed a path or its files since it was made.
+fn is_untouched(path: &Path) -> bool {
+    let times = path
+        .metadata()
+        .and_then(|it| Ok((it.modified()?, it.created()?)));
+    times.ok().is_none_or(|(own, born)| {
+        Content::of(path).modified.map_or(own, |it| it.max(own)) < born + CHECKOUT_TIME
+    })
+}
+
+/// True for a copy that has kept the times of its original, as `cp -a` makes one and Git does not.
+fn is_faithful_copy(path: &Path) -> bool {
+    let times = path
+        .metadata()
+        .and_then(|it| Ok((it.modified()?, it.created()?)));
+    times.is_ok_and(|(modified, born)| modified < born)
+}
+
+fn is_mount_point(path: &Path) -> bool {
+    let status = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
+    status.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+}
+
+fn boot_of(path: &Path) -> Option<String> {
+    let is_temporary = path.starts_with("/tmp");
+    is_temporary.then(|| fs::read_to_string("/proc/sys/kernel/random/boot_id").ok())?
+}
+
+pub(super) fn identity(path: &Path) -> Option<Identity> {
+    let status = path.metadata().ok()?;
+    Some((status.ino(), status.created().ok()))
+}
+
+/// Reports whether a directory has what Git leaves in place of data, and nothing else.
+fn has_only_placeholders(directory: &Path, depth: usize) -> bool {
+    let Ok(entries) = fs::read_dir(directory) else {
+        return false;
+    };
+    let mut entries = entries.flatten().peekable();
+    entries.peek().is_some()
+        && entries.all(|it| {
+            GIT_PLACEHOLDERS.iter().any(|name| it.file_name() == *name)
+                || (depth > 0
+                    && it.file_type().is_ok_and(|kind| kind.is_dir())
+                    && has_only_placeholders(&it.path(), depth - 1))
+        })
+}
+
+impl Kept {
+    pub(super) fn new(service: ServiceId, path: &Path) -> Self {
+        let real = path.canonicalize().unwrap_or_default();
+        Self {
+            service,
+            path: path.to_owned(),
+            disk: real
+                .ancestors()
+                .find(|it| is_mount_point(it))
+                .map(Path::to_owned),
+            boot: boot_of(path),
+            identity: identity(path),
+            parent: path.parent().and_then(identity),
+            entries: count_entries(path),
+            content: Content::of(path),
+            is_written: false,
+        }
+    }
+
+    pub(super) fn is_of(&self, service: ServiceId, path: &Path) -> bool {
+        self.service == service && self.path == path
+    }
+
+    /// Returns the next record, if tasks have written more than this one says.
+    pub(super) fn with_news(&self) -> Option<Self> {
+        let next = Self {
+            entries: self.entries.max(count_entries(&self.path)),
+            is_written: self.is_written || Content::of(&self.path) != self.content,
+            ..self.clone()
+        };
+        (next != *self && self.identity == identity(&self.path)).then_some(next)
+    }
+
+    /// Returns the mount point of its disk, if that is bare.
+    pub(super) fn unmounted(&self) -> Option<&Path> {
+        let is_empty = || fs::read_dir(&self.path).is_ok_and(|mut it| it.next().is_none());
+        let disk = self.disk.as_deref().filter(|it| !is_mount_point(it))?;
+        let is_bare =
+            self.is_gone() || is_empty() || has_only_placeholders(&self.path, PLACEHOLDER_DEPTH);
+        is_bare.then_some(disk)
+    }
+
+    fn is_gone(&self) -> bool {
+        self.path.try_exists().is_ok_and(|exists| !exists)
+    }
+
+    /// True if something else is in its place, without what tasks have written.
+    fn is_new_clone(&self) -> bool {
+        if self.identity.is_none() || self.identity == identity(&self.path) || self.is_gone() {
+            return false;
+        }
+        let is_project_new = self.parent != self.path.parent().and_then(identity);
+        let lacks_data = (self.is_written && Content::of(&self.path).bytes <= self.content.bytes)
+            || (1..self.entries).contains(&count_entries(&self.path));
+        let is_seed = has_only_placeholders(&self.path, PLACEHOLDER_DEPTH)
+            || (is_project_new && lacks_data && !is_faithful_copy(&self.path));
+        // An empty directory is a person's wish to begin anew.
+        let is_empty = self.path.is_dir() && count_entries(&self.path) == 0;
+        is_seed && !is_empty && is_untouched(&self.path)
+    }
+
+    /// Returns the reason why the files are not there. `all` are the records of the node.
+    pub(super) fn loss(&self, all: &[Self]) -> Option<String> {
+        let marker = marker(&self.path);
+        if marker.exists() {
+            return Some(format!(
+                "its files are not restored yet; restore its volume, or remove {} to start on what is there",
+                marker.display()
+            ));
+        }
+        if self.boot != boot_of(&self.path) {
+            return None;
+        }
+        if let Some(disk) = self.unmounted() {
+            return Some(format!(
+                "nothing is mounted at {}; mount its disk, or put any file into the path to begin anew",
+                disk.display()
+            ));
+        }
+        if self.is_new_clone() {
+            return Some(format!(
+                "a new clone of the project has replaced it; stop the service and put its files back, or run `touch {}` to start on what is there",
+                self.path.display()
+            ));
+        }
+        let is_new_place =
+            |it: &&Self| it.identity == self.identity && identity(&it.path) == self.identity;
+        let moved = || {
+            all.iter()
+                .rfind(is_new_place)
+                .filter(|_| self.identity.is_some())
+        };
+        if let Some(moved) = self.is_gone().then(moved).flatten() {
+            let place = moved.path.display();
+            return Some(format!(
+                "it was moved to {place}; deploy the project from there"
+            ));
+        }
+        (self.is_gone()).then(|| {
+            "it is gone; stop the service, and put its files back or create it to begin anew".into()
+        })
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// However slow the machine is.
+    pub fn make_untouched(path: &Path) {
+        let born = path.metadata().unwrap().created();
+        born.into_iter().for_each(|it| set_modified(path, it));
+    }
+
+    pub fn set_modified(path: &Path, time: SystemTime) {
+        fs::File::open(path).unwrap().set_modified(time).unwrap();
+    }
+
+    #[test]
+    fn a_missing_path_and_a_bare_mount_point_are_a_loss() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("db");
+        fs::create_dir(&path).unwrap();
+        let kept = Kept::new(ServiceId::default(), &path);
+        assert_eq!(kept.loss(&[]), None);
+
+        let unmounted = Kept {
+            disk: Some(path.clone()),
+            ..kept.clone()
+        };
+        assert!(unmounted.loss(&[]).unwrap().contains("nothing is mounted"));
+        fs::write(path.join(".gitkeep"), "").unwrap();
+        assert!(unmounted.loss(&[]).unwrap().contains("nothing is mounted"));
+        fs::write(path.join("rows"), "").unwrap();
+        assert_eq!(unmounted.loss(&[]), None);
+
+        fs::remove_dir_all(&path).unwrap();
+        assert!(kept.loss(&[]).unwrap().contains("it is gone"));
+        // Made beside it, so that it has another inode in any case.
+        let clone = directory.path().join("clone");
+        fs::create_dir_all(clone.join("uploads")).unwrap();
+        fs::write(clone.join("uploads/.gitkeep"), "").unwrap();
+        make_untouched(&clone);
+        let replaced = Kept {
+            path: clone,
+            identity: identity(directory.path()),
+            ..kept.clone()
+        };
+        assert!(replaced.loss(&[]).unwrap().contains("a new clone"));
+
+        let before_boot = Kept {
+            boot: Some("earlier".into()),
+            ..kept
+        };
+        assert_eq!(before_boot.loss(&[]), None);
+    }
+}
