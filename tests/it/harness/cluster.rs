@@ -87,14 +87,19 @@ impl Cluster {
     /// Starts a manager and workers on all hosts of a test network, with the image `eon01/infinite`,
     /// and waits until they are ready.
     pub fn on(net: &Net) -> Self {
-        let manager = net.node(0, &[]);
+        Self::on_with(net, |_| Setup::default())
+    }
+
+    /// The same with settings for each host.
+    pub fn on_with(net: &Net, setup: impl Fn(usize) -> Setup) -> Self {
+        let manager = net.node_with(0, setup(0));
         manager.wsw(&["swarm", "init"]).ok();
         let mut cluster = Self {
             manager,
             workers: Vec::new(),
         };
         for host in 1..net.hosts.len() {
-            let worker = net.node(host, &[]);
+            let worker = net.node_with(host, setup(host));
             cluster.join(&worker);
             cluster.workers.push(worker);
         }

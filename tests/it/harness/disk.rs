@@ -64,6 +64,16 @@ impl SmallDisk {
         }
         path
     }
+
+    /// Leaves room for so many more files and directories. A full tmpfs still takes empty ones, unlike a disk.
+    pub fn limit_inodes(&self, spare: u64) {
+        super::until("a remount", || {
+            let status = rustix::fs::statvfs(self.path()).expect("it is mounted");
+            let options = format!("nr_inodes={}", status.f_files - status.f_ffree + spare);
+            rustix::mount::mount_remount(self.path(), rustix::mount::MountFlags::empty(), options)
+                .map_err(|error| error.to_string())
+        });
+    }
 }
 
 impl Drop for SmallDisk {

@@ -1,17 +1,21 @@
 //! Longer steps in which a planned action meets another feature. None may lose an acknowledged write.
 
 use super::commands::Command;
-use super::operator::{Operator, PATIENCE, VOLUMES};
-use crate::harness::within;
+use super::operator::{Operator, PATIENCE, VOLUMES, WORKERS};
+use crate::harness::{Net, WSW, Workload, run, run_for, until, until_value, within};
 use crate::strict::faults_nodes::faketime;
+use std::path::Path;
 use std::time::Duration;
 
 pub const CROSSINGS: &[Command] = &[
-    (24, |_| {}),
-    (1, shut_down_in_any_order),
+    (60, |_| {}),
     (1, stop_daemon),
+    (1, start_on_full_disk),
     (1, mistype_volume),
+    (1, shut_down_in_any_order),
     (1, start_with_wrong_clock),
+    (1, restore_copy),
+    (1, use_name_again),
 ];
 
 /// Longer than the window of a failover, and than the time after which a stopped daemon is down.
@@ -61,24 +65,30 @@ fn shut_down_in_any_order(it: &mut Operator) {
     assert!(within(PATIENCE, is_over), "a failover is still allowed");
 }
 
-/// The tasks of the database's node keep their slots.
+/// The tasks of the database's node keep their slots, also one that no claim holds there.
 fn stop_daemon(it: &mut Operator) {
     it.repair();
     let node = it.holder(0).max(it.first_victim()).max(1);
     let id = it.node(node).id();
-    let database = |it: &Operator| {
-        let filter = format!(
-            "stack ps -q --filter desired-state=running --filter name=app_db --filter node={id} app"
-        );
-        it.wsw(&filter).out
+    let pin = format!("node.id=={id}");
+    let flags = ["-lwsw.volume.scope=node", "--constraint", &pin];
+    Workload::Container.create(it.node(0), "bystander", "source=cache", &flags);
+    it.node(0).wait_running("bystander", 1);
+    let free = format!("service update -d --constraint-rm {pin} bystander");
+    it.node(0).line(&free).ok();
+    let wanted = |it: &Operator| {
+        let filter = format!("service ps -q --filter desired-state=running --filter node={id}");
+        let line = format!("{filter} app_db{} bystander", it.file.db.name);
+        it.node(0).line(&line).ok()
     };
-    let before = database(it);
+    let before = wanted(it);
     it.note(&format!("the daemon of node {node} is stopped"));
     it.node_mut(node).terminate();
     let is_down = |it: &serde_json::Value| it["ID"] == id && it["Status"]["State"] == "down";
     within(ABSENCE, || it.list("/nodes").iter().any(is_down));
-    assert_eq!(database(it), before);
+    assert_eq!(wanted(it), before, "a task that runs on was replaced");
     it.node_mut(node).restart();
+    remove_bystander(it, node);
 }
 
 fn mistype_volume(it: &mut Operator) {
@@ -108,4 +118,102 @@ fn start_with_wrong_clock(it: &mut Operator) {
     super::commands::back_up(it);
     it.look();
     restart_with(it, "");
+}
+
+/// Starts a service beside the application. It adds an `x` to a file of the volume `scratch`.
+fn start_bystander(it: &Operator, workload: Workload, node: Option<usize>) {
+    let constraint = node.map(|node| format!("--constraint=node.id=={}", it.node(node).id()));
+    let flags = Vec::from_iter(constraint.as_deref());
+    workload.create(it.node(0), "bystander", "source=scratch", &flags);
+    it.node(0).wait_running("bystander", 1);
+}
+
+fn remove_bystander(it: &Operator, node: usize) {
+    it.node(0).line("service rm bystander").ok();
+    let running = || it.node(node).line("ps -aq --filter name=bystander").ok();
+    until_value("the end of the bystander", running, String::is_empty);
+}
+
+fn remove_scratch(it: &Operator, node: usize) {
+    remove_bystander(it, node);
+    until("the removal of the volume", || {
+        let removal = it.node(node).line("volume rm scratch");
+        (removal.code == 0).then_some(()).ok_or(removal.err)
+    });
+    let is_claimed = || has_claim(it, |claim| claim["Name"] == "scratch");
+    assert!(within(PATIENCE, || !is_claimed()), "its claim stays");
+}
+
+/// The daemon knows its containers all the time, and the node is ready once there is room.
+fn start_on_full_disk(it: &mut Operator) {
+    it.repair();
+    start_bystander(it, Workload::Container, Some(WORKERS));
+    let running = |it: &Operator| it.node(WORKERS).line("ps -q --filter name=bystander").out;
+    let before = running(it);
+
+    it.note(&format!("node {WORKERS} starts on a full disk"));
+    it.node_mut(WORKERS).kill();
+    let filler = it.disk.fill();
+    it.disk.limit_inodes(0);
+    it.node_mut(WORKERS).restart();
+    within(PATIENCE, || running(it) == before);
+    assert_eq!(running(it), before, "a container was not taken over");
+    it.disk.limit_inodes(1 << 20);
+    std::fs::remove_file(filler).unwrap();
+    it.gather_nodes();
+    remove_scratch(it, WORKERS);
+}
+
+/// A service with the name of a removed one gets its volume. A volume with the name of a removed one is new.
+fn use_name_again(it: &mut Operator) {
+    it.repair();
+    let count = it.numbers().len();
+    let first = it.dice.below(count);
+    start_bystander(it, Workload::Wasm, Some(first));
+    it.node(first).wait_starts("scratch", 1);
+    remove_bystander(it, first);
+    start_bystander(it, Workload::Wasm, None);
+    it.node(first).wait_starts("scratch", 2);
+    remove_scratch(it, first);
+
+    let second = it.dice.below(count);
+    start_bystander(it, Workload::Wasm, Some(second));
+    it.node(second).wait_starts("scratch", 1);
+    remove_scratch(it, second);
+}
+
+/// The copy gets the data, and leaves the swarm, its floating address and its backups alone.
+fn restore_copy(it: &mut Operator) {
+    it.repair();
+    let place = tempfile::tempdir().unwrap();
+    let path = place.path().to_str().unwrap();
+    let secret = format!("copy-{:x}", it.dice.number());
+    it.node(0).create_secret(&secret, &secret);
+    it.wsw(&format!(
+        "swarm update --backup-to {path} --backup-secret {secret}"
+    ))
+    .ok();
+    let uploads = it.clients[1].last();
+    let is_saved = it.type_on(0, "swarm backup", 5 * PATIENCE).code == 0;
+    it.wsw("swarm update --backup-to off").ok();
+    if !is_saved {
+        return;
+    }
+
+    it.note("a copy is restored");
+    let snapshots =
+        || run(std::process::Command::new("find").args([path, "-path", "*/snapshots/*"])).ok();
+    let (before, site) = (snapshots(), Net::of(1));
+    let copy = site.node(0, &[]);
+    let mut restore = copy.client(
+        Path::new(*WSW),
+        &["swarm", "restore", "--copy", "--from", path],
+    );
+    let restored = run_for(restore.env("RESTIC_PASSWORD", &secret), 5 * PATIENCE);
+    let has_upload = |number: u64| copy.volume(VOLUMES[1]).join(number.to_string()).exists();
+    assert!((1..=uploads).all(has_upload), "{restored}");
+    assert_eq!(snapshots(), before);
+    assert_eq!(site.hosts[0].address("10.77.0.50"), None);
+    assert_eq!(site.hosts[0].address("10.77.0.51"), None);
+    it.look();
 }

@@ -99,3 +99,18 @@ fn soak_ends_with_the_usage_of_its_first_half() {
         "{commands} commands; {commits} commits and {uploads} uploads acknowledged, none lost"
     );
 }
+
+/// Plays each crossing once, or the one whose row `WSW_OPERATOR_CROSSING` names.
+#[test]
+fn each_crossing_loses_nothing() {
+    require!(Root, programs(), tun(), Program("restic"));
+    let chosen = number("WSW_OPERATOR_CROSSING");
+    let mut operator = Operator::start(Swarm::Small);
+    for (row, (_, crossing)) in (0..).zip(super::crossings::CROSSINGS) {
+        if chosen.is_none_or(|it| it == row) {
+            crossing(&mut operator);
+            operator.look();
+        }
+    }
+    operator.restart_database();
+}

@@ -7,7 +7,7 @@ use super::users::Users;
 use crate::harness::project::Project;
 use crate::harness::shop::{self, FILES, ROWS, Watch, Writes};
 use crate::harness::{
-    Cluster, Net, Node, Run, WAIT_TIMEOUT, WSW, guest, over_unix, run_for, until, within,
+    Cluster, Net, Node, Run, SmallDisk, WAIT_TIMEOUT, WSW, guest, over_unix, run_for, until, within,
 };
 use serde_json::Value;
 use std::net::SocketAddr;
@@ -115,6 +115,7 @@ pub enum Swarm {
 }
 
 pub const WORKERS: usize = 2;
+const DISK_MEBIBYTES: u64 = 2_048;
 
 /// See the module's documentation.
 pub struct Operator {
@@ -124,6 +125,8 @@ pub struct Operator {
     tasks: Watch,
     pub cluster: Cluster,
     pub net: Net,
+    /// That of the last of the [`WORKERS`].
+    pub disk: SmallDisk,
     project: Project,
     users: Users,
     pub file: File,
@@ -162,7 +165,11 @@ impl Operator {
     /// Starts the nodes and the application. Its volumes do not begin on node 0, which cannot leave.
     pub fn start(swarm: Swarm) -> Self {
         let net = Net::of(WORKERS + if swarm == Swarm::Small { 1 } else { 3 });
-        let cluster = Cluster::on(&net);
+        let disk = SmallDisk::of(DISK_MEBIBYTES);
+        let cluster = Cluster::on_with(&net, |host| match host {
+            WORKERS => disk.setup(),
+            _ => Default::default(),
+        });
         cluster.set_heartbeat("2s");
         shop::load_database(&cluster);
         cluster.load_everywhere("lab", &guest("lab_http"));
@@ -180,6 +187,7 @@ impl Operator {
             users: Users::create(&cluster.manager),
             cluster,
             net,
+            disk,
             project: Project::new(""),
             file: File {
                 replicas: 1,
