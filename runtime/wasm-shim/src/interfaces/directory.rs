@@ -60,6 +60,13 @@ impl Directory {
         Ok(file.into())
     }
 
+    /// Opens an existing file to write it.
+    pub(super) fn overwrite(&self, name: &str) -> io::Result<File> {
+        let flags = OFlags::WRONLY | FILE;
+        let file = rustix::fs::openat(&self.0, name, flags, Mode::empty())?;
+        Ok(file.into())
+    }
+
     /// Returns the size of a file; `None` if it does not exist.
     pub(super) fn size(&self, name: &str) -> io::Result<Option<u64>> {
         match rustix::fs::statat(&self.0, name, AtFlags::SYMLINK_NOFOLLOW) {

@@ -6,7 +6,7 @@
 //! <directory>/b/<bucket>/<key>    both are digests of the names; the file begins with the key itself
 //! ```
 //! Owns: the files and their limits.
-//! Invariants: a value is replaced as a whole, by renaming, so a reader sees the old or the new one.
+//! Invariants: a value is replaced as a whole, so a reader sees the old or the new one, also after a power cut.
 //! Changes lock the store, because tasks of one service may be in different processes. The totals
 //! of a full store are counted again now and then, so a crash between two steps does not take space
 //! forever. A damaged file stays, and affects no other key. The volume may also be mounted in other
@@ -216,6 +216,8 @@ impl Bucket {
         let Some(mut file) = existing(directory.read(&name))? else {
             return Ok(None);
         };
+        // A small value is overwritten in place.
+        file.lock_shared()?;
         self.key(&name, &mut file)?;
         let mut value = Vec::new();
         file.take(MAX_VALUE as u64 + 1).read_to_end(&mut value)?;
@@ -407,11 +409,12 @@ impl Bucket {
     }
 }
 
+/// The file is not emptied first, because ext4 would then write it to the disk at once.
 fn store_totals(lock: &mut File, totals: Totals) -> io::Result<()> {
     let text = format!("{} {}\n", totals.values, totals.bytes);
-    lock.set_len(0)?;
     lock.rewind()?;
-    lock.write_all(text.as_bytes())
+    lock.write_all(text.as_bytes())?;
+    lock.set_len(text.len() as u64)
 }
 
 #[cfg(test)]

@@ -17,6 +17,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 /// Calls in a group, which holds their values in memory and keeps other processes waiting.
 const MAX_CALLS: usize = 32;
+/// Bytes that a disk writes as a whole.
+const SECTOR: usize = 512;
 
 /// Stores that are being changed, by device and inode: each task has its own path to one.
 static QUEUES: Mutex<BTreeMap<(u64, u64), Weak<Queue>>> = Mutex::new(BTreeMap::new());
@@ -55,15 +57,47 @@ impl Group {
         })
     }
 
+    /// Opens the file of a value if its next content has the same size, and fits into a sector.
+    fn same_sector(&self, (bucket, name): &(String, String), content: &[u8]) -> Option<File> {
+        let buckets = (content.len() <= SECTOR).then(|| self.store.directory(BUCKETS).ok())??;
+        let file = buckets.directory(bucket).ok()?.overwrite(name).ok()?;
+        let status = file.metadata().ok()?;
+        (status.is_file() && status.len() == content.len() as u64).then_some(file)
+    }
+
+    /// Writes such values in place, and takes them out of the group. That needs one sync instead of the two of a
+    /// renamed file, and changes no directory. Returns the files to sync.
+    fn overwrite_small(&mut self) -> io::Result<Vec<File>> {
+        let mut written = Vec::new();
+        for (place, content) in std::mem::take(&mut self.files) {
+            let found = content
+                .as_deref()
+                .and_then(|it| Some((self.same_sector(&place, it)?, it)));
+            let Some((mut file, bytes)) = found else {
+                self.files.insert(place, content);
+                continue;
+            };
+            file.lock()?;
+            file.write_all(bytes)?;
+            file.unlock()?;
+            written.push(file);
+        }
+        Ok(written)
+    }
+
     fn write(&mut self) -> io::Result<()> {
         let Some(totals) = self.totals.filter(|_| !self.files.is_empty()) else {
             return Ok(());
         };
+        let mut written = self.overwrite_small()?;
+        if self.files.is_empty() {
+            return written.iter().try_for_each(File::sync_data);
+        }
+
         let temporary = |position: usize| match position {
             0 => NEW.to_owned(),
             _ => format!("{NEW}-{position}"),
         };
-        let mut written = Vec::new();
         for (position, content) in self.files.values().enumerate() {
             if let Some(content) = content {
                 let mut file = self.store.write(&temporary(position))?;

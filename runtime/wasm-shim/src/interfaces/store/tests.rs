@@ -46,8 +46,10 @@ fn links_in_the_store_lead_nowhere() {
     let values = store_path.join(BUCKETS).join(&bucket.name);
     symlink("../../../other", values.join(digest("link").unwrap())).unwrap();
     assert!(bucket.get("link").is_err());
+    // Its file would have the size of the other one.
+    bucket.set("link", b"ab").unwrap();
     symlink("../other", store_path.join(NEW)).unwrap();
-    assert!(bucket.set("k", b"w").is_err());
+    assert!(bucket.set("k", b"longer").is_err());
     assert_eq!(fs::read(&other).unwrap(), b"\0\0\0\0secret");
     assert_eq!(bucket.get("k").unwrap().as_deref(), Some(&b"v"[..]));
 }
@@ -197,4 +199,31 @@ fn changes_of_one_group_see_each_other() {
         bucket.totals(&mut lock_file(&bucket)).unwrap(),
         bucket.count().unwrap()
     );
+}
+
+#[test]
+fn a_reader_sees_no_half_of_a_value_that_is_overwritten() {
+    let directory = tempfile::tempdir().unwrap();
+    let bucket = Bucket::new(directory.path(), "").unwrap();
+    let file = directory.path().join(bucket.path(&digest("a").unwrap()));
+    let inode = || std::os::unix::fs::MetadataExt::ino(&file.metadata().unwrap());
+    bucket.set("a", &[0; 400]).unwrap();
+    let first = inode();
+
+    std::thread::scope(|threads| {
+        let writer = threads.spawn(|| (1..=50).for_each(|it| bucket.set("a", &[it; 400]).unwrap()));
+        while !writer.is_finished() {
+            let value = bucket.get("a").unwrap().unwrap();
+            assert_eq!(value, [value[0]; 400]);
+        }
+    });
+    assert_eq!(
+        (inode(), bucket.get("a").unwrap()),
+        (first, Some(vec![50; 400]))
+    );
+
+    bucket.set("a", b"shorter").unwrap();
+    assert_eq!(bucket.get("a").unwrap().as_deref(), Some(&b"shorter"[..]));
+    let totals = bucket.totals(&mut lock_file(&bucket)).unwrap();
+    assert_eq!(totals, bucket.count().unwrap());
 }
