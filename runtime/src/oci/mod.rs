@@ -37,6 +37,7 @@ mod restart;
 mod shim;
 mod written;
 
+use crate::clock::boot_id;
 use crate::config::Config;
 use crate::container_settings::ContainerDefaults;
 use crate::executor::{AdoptedTask, Controller, TaskRequest};
@@ -45,7 +46,6 @@ use crate::mounts::{NodePaths, Roots};
 use crate::payloads::Payloads;
 use crate::stores::Stores;
 use crate::volumes::Volumes;
-use crate::wasm::bundle::boot_id;
 use bundle::{Bundles, Record};
 use container::Container;
 use exited_files::ExitedRoots;

@@ -220,14 +220,6 @@ fn scan(directory: &Path) -> Vec<(Record, Option<ExitReport>)> {
     found
 }
 
-/// Id of the current boot; empty if the kernel does not provide it.
-pub(crate) fn boot_id() -> String {
-    fs::read_to_string("/proc/sys/kernel/random/boot_id")
-        .unwrap_or_default()
-        .trim()
-        .to_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,7 @@
 //! Opens the Wasm executor: shims' directories, cgroups, sandbox check, shims of a previous
 //! daemon process.
 
-use super::bundle::{self, Bundles};
+use super::bundle::Bundles;
 use super::services::Services;
 use super::shim::{self, Cgroups, HOMES, Pool, Settings, SharedDialer};
 use super::{PREPARING, Wasm};
@@ -17,7 +17,7 @@ use wsw_archive::files;
 use wsw_shim_common::users::User;
 
 pub(super) async fn open(config: &Config, stores: &Stores) -> Result<Arc<Wasm>> {
-    let boot = bundle::boot_id();
+    let boot = crate::clock::boot_id();
     let user = stores.users.shim;
     let (confinement, cgroups) = probe(stores).await?;
     let isolation = isolation(&confinement, user, cgroups.as_ref());

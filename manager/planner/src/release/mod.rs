@@ -232,7 +232,17 @@ fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
             .waits()
             .filter(|(taker, ..)| names.contains(taker))
             .collect();
-        for (taker, giver, _) in waits {
+        for (taker, giver, data) in waits {
+            // It has no verdict, which would end the wait.
+            if giver.step == Step::Unchanged && due.has_come(head.since.after(head.timeout), now) {
+                let why = format!("an earlier update has not ended its tasks with {data}");
+                return due.end(
+                    head,
+                    State::RollingBack,
+                    Some(failure(giver, None, why)),
+                    now,
+                );
+            }
             names.remove(taker);
             names.extend(giver.spec.is_none().then_some(giver.name.as_str()));
         }

@@ -56,6 +56,8 @@ pub struct Sender {
     settled: Option<i64>,
     /// Its value in the last pass.
     pub(super) trusted: Option<i64>,
+    /// False if the next pass has to read every file.
+    trusts_times: bool,
     /// Bytes of files that all passes have sent.
     sent: u64,
     /// Digest of the tree in the last pass.
@@ -82,6 +84,12 @@ impl Sender {
         Self::with(source, scratch, secret, Reader::new(saved)?)
     }
 
+    /// Makes the next pass read every file. After a power cut a file can have its new content and its old ctime,
+    /// because `fdatasync` writes no times.
+    pub fn distrust_times(&mut self) {
+        self.trusts_times = false;
+    }
+
     /// Writes what it knows of the last pass. Tasks must not read that.
     pub fn save(&mut self, out: &mut impl Write) -> io::Result<()> {
         out.write_all(&self.secret)?;
@@ -98,6 +106,7 @@ impl Sender {
             secret,
             settled: None,
             trusted: None,
+            trusts_times: true,
             key: LessSafeKey::new(key),
             sent: 0,
             digest: Vec::new(),
@@ -193,6 +202,7 @@ impl Sender {
         let (new, digest, has_new_content) = (walk.new, walk.digest.finish(), walk.has_new_content);
         let is_unchanged = digest == self.digest && !has_new_content;
         (self.manifest, self.digest) = (new.into_reader()?, digest);
+        self.trusts_times = true;
         progress(self.sent)?;
         let is_last = pass == Pass::Last || (pass == Pass::LastIfUnchanged && is_unchanged);
         let end = match is_last {
@@ -372,7 +382,7 @@ impl<W: Write> Walk<'_, W> {
         };
         self.take_old(old.as_ref(), known.is_some())?;
         self.new.push(&Record::File(name.clone(), stamp))?;
-        if known.is_some_and(|known| known.changed == Some(changed)) {
+        if self.sender.trusts_times && known.is_some_and(|known| known.changed == Some(changed)) {
             while let block @ Record::Block(..) = self.old().take()? {
                 self.new.push(&block)?;
             }
@@ -479,5 +489,29 @@ fn read_block(mut file: &File, offset: u64, block: &mut [u8]) -> io::Result<()> 
             Ok(())
         }
         read => read,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_pass_reads_all_files_when_times_are_distrusted() {
+        let (source, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        std::fs::write(source.path().join("counter"), "7").unwrap();
+        let mut sender = Sender::new(source.path(), scratch.path()).unwrap();
+        sender.settled = Some(i64::MAX);
+        let opens_file = |sender: &mut Sender| {
+            let mut changes = Vec::new();
+            sender
+                .pass(Pass::Last, &mut changes, &mut |_| Ok(()))
+                .unwrap();
+            changes.windows(7).any(|it| it == b"counter")
+        };
+
+        assert!(opens_file(&mut sender) && !opens_file(&mut sender));
+        sender.distrust_times();
+        assert!(opens_file(&mut sender) && !opens_file(&mut sender));
     }
 }

@@ -134,8 +134,9 @@ impl KeptPaths {
     /// Records a path that a task is about to get.
     pub(crate) fn note(&self, service: ServiceId, path: &Path) -> Result<()> {
         let (all, mut new) = (self.records()?, Kept::new(service, path));
-        let mut same = all.iter().filter(|it| it.identity == new.identity);
-        new.is_written = same.any(|it| it.is_written || it.content != new.content);
+        let own = new.identity;
+        let same = all.iter().filter(|it| it.identity == own);
+        same.for_each(|earlier| new.inherit(earlier));
         self.add(vec![new])
     }
 
@@ -191,8 +192,8 @@ mod tests {
         let project = top.join("shop");
         let earlier = top.join(format!("old-{}", fs::read_dir(top).unwrap().count()));
         let _ = fs::rename(&project, earlier);
-        fs::create_dir_all(project.join("db")).unwrap();
-        for name in ["db/README", "db/.gitkeep", "app.db", "app.conf"] {
+        fs::create_dir_all(project.join("db/uploads")).unwrap();
+        for name in ["db/README", "db/uploads/.gitkeep", "app.db", "app.conf"] {
             fs::write(project.join(name), "seed").unwrap();
             make_untouched(&project.join(name));
         }
@@ -208,8 +209,10 @@ mod tests {
         let waits = || paths.each_ref().map(|it| kept.check(service, it).is_err());
         set_modified(&paths[1], SystemTime::UNIX_EPOCH);
         (paths.iter()).for_each(|it| kept.note(service, it).unwrap());
-        fs::write(project.join("db/rows"), "row").unwrap();
+        fs::write(project.join("db/uploads/rows"), "row").unwrap();
         fs::write(&paths[1], "seed, rows").unwrap();
+        // A second task finds it as large as its copy will be.
+        kept.note(service, &paths[1]).unwrap();
         kept.count().unwrap();
 
         let moved = top.path().join("moved");
@@ -222,7 +225,11 @@ mod tests {
         let knows_births = project.metadata().unwrap().created().is_ok();
         assert_eq!(waits(), [true, true, false]);
 
-        fs::copy(moved.join("db/rows"), project.join("db/rows")).unwrap();
+        fs::copy(
+            moved.join("db/uploads/rows"),
+            project.join("db/uploads/rows"),
+        )
+        .unwrap();
         fs::copy(moved.join("app.db"), &paths[1]).unwrap();
         assert_eq!(waits(), [false; 3]);
 

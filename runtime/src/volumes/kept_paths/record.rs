@@ -2,6 +2,7 @@
 
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ pub(crate) const RESTORING: &str = ".wsw-restoring";
 pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 const PLACEHOLDER_DEPTH: usize = 3;
 /// Entries of a directory that are looked at.
-const MAX_COUNTED: usize = 256;
+const MAX_COUNTED: u64 = 256;
 /// Time in which Git writes the files of one directory.
 const CHECKOUT_TIME: Duration = Duration::from_secs(1);
 
@@ -34,15 +35,18 @@ pub(super) struct Kept {
     /// That of its directory, which a new clone of the project replaces too.
     #[serde(default)]
     parent: Option<Identity>,
-    /// Most entries that it was seen to have since a task last got it.
+    /// What it had when a task last got it.
+    #[serde(default)]
+    content: Content,
+    /// Most entries that it was seen to have since.
     #[serde(default)]
     entries: u64,
-    /// What it had at that time.
+    /// Its size before any task had it.
     #[serde(default)]
-    pub content: Content,
+    first_bytes: u64,
     /// Tells data from settings.
     #[serde(default)]
-    pub is_written: bool,
+    is_written: bool,
 }
 
 /// Returns the directory that makes the tasks of a path wait for a restore. That of a single file is beside it.
@@ -58,27 +62,40 @@ pub(crate) fn beside(file: &Path) -> PathBuf {
     file.with_file_name(format!("{RESTORING}-{}", name.display()))
 }
 
-fn count_entries(path: &Path) -> u64 {
-    fs::read_dir(path).map_or(0, |all| all.take(MAX_COUNTED).count() as u64)
-}
-
-/// Summary of a file, or of the files right in a directory.
+/// Summary of a file, or of the first entries of a directory and its upper subdirectories.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Content {
+struct Content {
+    entries: u64,
+    /// Of regular files.
     bytes: u64,
     modified: Option<SystemTime>,
 }
 
 impl Content {
     fn of(path: &Path) -> Self {
-        let entries = fs::read_dir(path).into_iter().flatten().flatten();
-        let all = entries.take(MAX_COUNTED).map(|it| it.metadata());
-        let all = all.chain([path.metadata()]).flatten();
-        all.filter(fs::Metadata::is_file)
-            .fold(Self::default(), |sum, file| Self {
-                bytes: sum.bytes.saturating_add(file.len()),
-                modified: sum.modified.max(file.modified().ok()),
-            })
+        let mut sum = Self::default();
+        sum.add(path.metadata().ok());
+        let mut directories = VecDeque::from([(path.to_owned(), PLACEHOLDER_DEPTH)]);
+        while let Some((directory, depth)) = directories.pop_front() {
+            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+                if sum.entries == MAX_COUNTED {
+                    return sum;
+                }
+                if depth > 0 && entry.file_type().is_ok_and(|it| it.is_dir()) {
+                    directories.push_back((entry.path(), depth - 1));
+                }
+                sum.entries += 1;
+                sum.add(entry.metadata().ok());
+            }
+        }
+        sum
+    }
+
+    fn add(&mut self, status: Option<fs::Metadata>) {
+        if let Some(file) = status.filter(fs::Metadata::is_file) {
+            self.bytes = self.bytes.saturating_add(file.len());
+            self.modified = self.modified.max(file.modified().ok());
+        }
     }
 }
 
@@ -107,7 +124,7 @@ fn is_mount_point(path: &Path) -> bool {
 
 fn boot_of(path: &Path) -> Option<String> {
     let is_temporary = path.starts_with("/tmp");
-    is_temporary.then(|| fs::read_to_string("/proc/sys/kernel/random/boot_id").ok())?
+    is_temporary.then(crate::clock::boot_id)
 }
 
 pub(super) fn identity(path: &Path) -> Option<Identity> {
@@ -132,7 +149,7 @@ fn has_only_placeholders(directory: &Path, depth: usize) -> bool {
 
 impl Kept {
     pub(super) fn new(service: ServiceId, path: &Path) -> Self {
-        let real = path.canonicalize().unwrap_or_default();
+        let (real, content) = (path.canonicalize().unwrap_or_default(), Content::of(path));
         Self {
             service,
             path: path.to_owned(),
@@ -143,10 +160,17 @@ impl Kept {
             boot: boot_of(path),
             identity: identity(path),
             parent: path.parent().and_then(identity),
-            entries: count_entries(path),
-            content: Content::of(path),
+            content,
+            entries: content.entries,
+            first_bytes: content.bytes,
             is_written: false,
         }
+    }
+
+    /// Takes over what an earlier record of the same file or directory knows.
+    pub(super) fn inherit(&mut self, earlier: &Self) {
+        self.is_written |= earlier.is_written || earlier.content != self.content;
+        self.first_bytes = self.first_bytes.min(earlier.first_bytes);
     }
 
     pub(super) fn is_of(&self, service: ServiceId, path: &Path) -> bool {
@@ -155,9 +179,13 @@ impl Kept {
 
     /// Returns the next record, if tasks have written more than this one says.
     pub(super) fn with_news(&self) -> Option<Self> {
+        if self.is_written && self.entries == MAX_COUNTED {
+            return None;
+        }
+        let now = Content::of(&self.path);
         let next = Self {
-            entries: self.entries.max(count_entries(&self.path)),
-            is_written: self.is_written || Content::of(&self.path) != self.content,
+            entries: self.entries.max(now.entries),
+            is_written: self.is_written || now != self.content,
             ..self.clone()
         };
         (next != *self && self.identity == identity(&self.path)).then_some(next)
@@ -182,12 +210,13 @@ impl Kept {
             return false;
         }
         let is_project_new = self.parent != self.path.parent().and_then(identity);
-        let lacks_data = (self.is_written && Content::of(&self.path).bytes <= self.content.bytes)
-            || (1..self.entries).contains(&count_entries(&self.path));
+        let now = Content::of(&self.path);
+        let lacks_data = (self.is_written && now.bytes <= self.first_bytes)
+            || (1..self.entries).contains(&now.entries);
         let is_seed = has_only_placeholders(&self.path, PLACEHOLDER_DEPTH)
             || (is_project_new && lacks_data && !is_faithful_copy(&self.path));
         // An empty directory is a person's wish to begin anew.
-        let is_empty = self.path.is_dir() && count_entries(&self.path) == 0;
+        let is_empty = self.path.is_dir() && now.entries == 0;
         is_seed && !is_empty && is_untouched(&self.path)
     }
 

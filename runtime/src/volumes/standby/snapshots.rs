@@ -15,6 +15,7 @@ use super::super::pause::Pause;
 use super::super::{Volumes, Writers};
 use super::kernel;
 use super::stream::{Framed, Message, Serial};
+use crate::clock::boot_id;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
@@ -151,6 +152,11 @@ impl<'a> Snapshots<'a> {
         self.directory.join(format!("{serial}-{index}"))
     }
 
+    /// File with the ID of the boot in which a snapshot was made.
+    fn boot_file(&self, serial: Serial) -> PathBuf {
+        self.directory.join(format!("{serial}-boot"))
+    }
+
     /// Continues after a snapshot. False if that is unknown, so that everything is sent.
     pub(super) fn resume(&mut self, base: Option<Serial>) -> io::Result<bool> {
         let (sources, scratch) = (
@@ -173,6 +179,11 @@ impl<'a> Snapshots<'a> {
                 .collect()
         };
         (self.senders, self.earlier) = (loaded.map_or_else(new, Ok)?, None);
+
+        let boot = base.and_then(|it| fs::read_to_string(self.boot_file(it)).ok());
+        if boot != Some(boot_id()) {
+            self.senders.iter_mut().for_each(Sender::distrust_times);
+        }
         Ok(is_known)
     }
 
@@ -184,6 +195,8 @@ impl<'a> Snapshots<'a> {
             self.senders[index].save(&mut file)?;
             file.sync_data()?;
         }
+        // It matters only within this boot, so it needs no sync.
+        fs::write(self.boot_file(serial), boot_id())?;
         wsw_archive::files::sync_directory(&self.directory).map(|()| serial)
     }
 

@@ -65,39 +65,39 @@ impl Group {
         (status.is_file() && status.len() == content.len() as u64).then_some(file)
     }
 
-    /// Writes such values in place, and takes them out of the group. That needs one sync instead of the two of a
-    /// renamed file, and changes no directory. Returns the files to sync.
-    fn overwrite_small(&mut self) -> io::Result<Vec<File>> {
-        let mut written = Vec::new();
-        for (place, content) in std::mem::take(&mut self.files) {
-            let found = content
-                .as_deref()
-                .and_then(|it| Some((self.same_sector(&place, it)?, it)));
-            let Some((mut file, bytes)) = found else {
-                self.files.insert(place, content);
-                continue;
-            };
+    /// Writes the group in place if it has only such values, and returns false otherwise. That needs one sync instead
+    /// of the two of a renamed file. A mixed group could fail for lack of space after some of its changes.
+    fn overwrite_small(&self) -> io::Result<bool> {
+        let files = self.files.iter().map(|(place, content)| {
+            let content = content.as_deref()?;
+            Some((self.same_sector(place, content)?, content))
+        });
+        let Some(mut files) = files.collect::<Option<Vec<_>>>() else {
+            return Ok(false);
+        };
+
+        for (file, content) in &mut files {
             file.lock()?;
-            file.write_all(bytes)?;
+            file.write_all(content)?;
             file.unlock()?;
-            written.push(file);
         }
-        Ok(written)
+        files.iter().try_for_each(|(file, _)| file.sync_data())?;
+        Ok(true)
     }
 
     fn write(&mut self) -> io::Result<()> {
         let Some(totals) = self.totals.filter(|_| !self.files.is_empty()) else {
             return Ok(());
         };
-        let mut written = self.overwrite_small()?;
-        if self.files.is_empty() {
-            return written.iter().try_for_each(File::sync_data);
+        if self.overwrite_small()? {
+            return Ok(());
         }
 
         let temporary = |position: usize| match position {
             0 => NEW.to_owned(),
             _ => format!("{NEW}-{position}"),
         };
+        let mut written = Vec::new();
         for (position, content) in self.files.values().enumerate() {
             if let Some(content) = content {
                 let mut file = self.store.write(&temporary(position))?;
