@@ -54,6 +54,7 @@ pub(super) struct Stack {
 /// State of one translation.
 struct Translation<'a> {
     project: &'a Project,
+    relations: together::Relations<'a>,
     /// The daemon's node, if the project's files are on it.
     node: Option<&'a str>,
     /// Canonical form of a stack file.
@@ -157,6 +158,7 @@ pub(super) fn stack(
     let namespace = Namespace(&project.name);
     let mut work = Translation {
         project,
+        relations: together::Relations::of(&project.model["services"]),
         node,
         config: json!({"services": {}}),
         earlier,

@@ -145,10 +145,7 @@ impl Translation<'_> {
 
     /// Chooses the mode, the restart policy and the order of updates.
     fn lifecycle(&self, key: &str, service: &mut Moved) {
-        let mut others = entries(&self.project.model["services"]);
-        if others
-            .any(|(_, it)| it["depends_on"][key]["condition"] == "service_completed_successfully")
-        {
+        if self.relations.awaited.contains(key) {
             let mode = service.at("deploy/mode");
             *mode = json!(match mode.as_str() {
                 Some("global" | "global-job") => "global-job",
@@ -178,7 +175,7 @@ impl Translation<'_> {
         let is_alone = items(&service.to["volumes"])
             .any(|it| it["type"] != "tmpfs" && it["read_only"] != true && !it["source"].is_null())
             || items(&service.to["ports"]).any(|it| it["mode"] == "host")
-            || self.is_joined(key)
+            || self.relations.is_joined(key)
             || service.to["network_mode"] == convert::HOST_MODE
             || service.to["deploy"]["placement"]["max_replicas_per_node"].is_number()
             || service.to["labels"][wsw_api::labels::DEVICES].is_string();

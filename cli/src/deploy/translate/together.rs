@@ -1,6 +1,6 @@
 //! Services that belong together: those that join the namespaces of another, or mount its volumes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 use wsw_api::labels::Labels;
@@ -17,44 +17,90 @@ use crate::compose::{
 /// Keys that can name a service to join.
 pub(super) const JOINS: [&str; 4] = ["network_mode", "pid", "ipc", "uts"];
 
-/// Returns the key of the service that `service:KEY` or `container:NAME` means.
-fn meant<'a>(services: &'a Value, text: &str) -> Option<&'a str> {
-    let is_meant = |(key, service): &(&String, &Value)| match text.split_once(':') {
-        Some(("service", name)) => name == *key,
-        Some(("container", name)) => service["container_name"] == name,
-        _ => false,
-    };
-    entries(services).find(is_meant).map(|it| it.0.as_str())
+/// How the services of a project refer to each other. It is worked out once, so that no service is compared with
+/// all others.
+pub(super) struct Relations<'a> {
+    services: &'a Value,
+    /// Keys of services by their `container_name`.
+    containers: BTreeMap<&'a str, &'a str>,
+    /// The kinds of namespaces of each service that others join.
+    joined: BTreeMap<&'a str, BTreeSet<&'static str>>,
+    /// The services that use the network of each one, also through others.
+    sidecars: BTreeMap<&'a str, Vec<&'a str>>,
+    /// Services whose completion others wait for.
+    pub(super) awaited: BTreeSet<&'a str>,
 }
 
-/// Returns the service whose namespace of one kind a service joins.
-fn partner<'a>(services: &'a Value, key: &str, kind: &str) -> Option<&'a str> {
-    meant(services, services[key][kind].as_str()?)
-}
+impl<'a> Relations<'a> {
+    pub(super) fn of(services: &'a Value) -> Self {
+        let all = || entries(services).map(|(key, service)| (key.as_str(), service));
+        let named = all().filter_map(|(key, it)| Some((it["container_name"].as_str()?, key)));
+        let awaited = all()
+            .flat_map(|(_, service)| entries(&service["depends_on"]))
+            .filter(|(_, it)| it["condition"] == "service_completed_successfully");
+        let mut own = Self {
+            services,
+            containers: named.collect(),
+            joined: BTreeMap::new(),
+            sidecars: BTreeMap::new(),
+            awaited: awaited.map(|(key, _)| key.as_str()).collect(),
+        };
 
-/// Returns the last one in a chain of such partners. The daemon refuses a cycle.
-fn owner<'a>(services: &'a Value, key: &'a str, kind: &str) -> &'a str {
-    let chain = std::iter::successors(Some(key), |it| partner(services, it, kind));
-    let most = entries(services).count();
-    chain.take(most).last().unwrap_or(key)
+        for (key, _) in all() {
+            for kind in JOINS {
+                if let Some(partner) = own.partner(key, kind) {
+                    own.joined.entry(partner).or_default().insert(kind);
+                }
+            }
+            let owner = own.owner_of_network(key);
+            if owner != key {
+                own.sidecars.entry(owner).or_default().push(key);
+            }
+        }
+        own
+    }
+
+    /// Returns the key of the service that `service:KEY` or `container:NAME` means.
+    fn meant(&self, text: &str) -> Option<&'a str> {
+        match text.split_once(':')? {
+            ("service", key) => Some(self.services.as_object()?.get_key_value(key)?.0.as_str()),
+            ("container", name) => self.containers.get(name).copied(),
+            _ => None,
+        }
+    }
+
+    /// Returns the service whose namespace of one kind a service joins.
+    fn partner(&self, key: &str, kind: &str) -> Option<&'a str> {
+        self.meant(self.services[key][kind].as_str()?)
+    }
+
+    /// Returns the last one in a chain of partners for the network. The daemon refuses a cycle.
+    fn owner_of_network<'k>(&self, key: &'k str) -> &'k str
+    where
+        'a: 'k,
+    {
+        let (mut owner, mut seen) = (key, BTreeSet::from([key]));
+        while let Some(next) = self.partner(owner, "network_mode") {
+            if !seen.insert(next) {
+                break;
+            }
+            owner = next;
+        }
+        owner
+    }
+
+    /// True if a service joins another one, or is joined.
+    pub(super) fn is_joined(&self, key: &str) -> bool {
+        self.joined.contains_key(key) || JOINS.iter().any(|it| self.partner(key, it).is_some())
+    }
 }
 
 impl Translation<'_> {
-    /// True if a service joins another one, or is joined.
-    pub(super) fn is_joined(&self, key: &str) -> bool {
-        let services = &self.project.model["services"];
-        let pairs = entries(services).flat_map(|(own, _)| {
-            JOINS.map(|kind| partner(services, own, kind).map(|other| [own.as_str(), other]))
-        });
-        pairs.flatten().any(|pair| pair.contains(&key))
-    }
-
     /// Names the joined services as the swarm does, and gives a service what those that join it need.
     pub(super) fn joins(&self, key: &str, service: &mut Moved) -> Result<(), String> {
-        let services = &self.project.model["services"];
         for kind in JOINS {
             let given = service.from[kind].as_str().unwrap_or_default();
-            if let Some(other) = partner(services, key, kind) {
+            if let Some(other) = self.relations.partner(key, kind) {
                 service.from[kind] = format!("service:{}", self.full_name(other)).into();
             } else if given.starts_with("container:") {
                 return Err(service.refused(
@@ -63,11 +109,10 @@ impl Translation<'_> {
                 ));
             }
         }
-        let others = || entries(services).filter(|it| it.0 != key);
         if service.from["ipc"]
             .as_str()
             .is_none_or(|it| ["", "private"].contains(&it))
-            && others().any(|(other, _)| partner(services, other, "ipc") == Some(key))
+            && (self.relations.joined.get(key)).is_some_and(|kinds| kinds.contains("ipc"))
         {
             service.from["ipc"] = "shareable".into();
         }
@@ -77,7 +122,7 @@ impl Translation<'_> {
     /// Requests for a service without a network of its own go to the one whose network it uses.
     fn move_routes(&self, key: &str, service: &mut Moved) -> Result<(), String> {
         let services = &self.project.model["services"];
-        let partner = owner(services, key, "network_mode");
+        let partner = self.relations.owner_of_network(key);
         let mode = services[partner]["network_mode"].as_str();
         if mode.is_some_and(|it| !["bridge", DEFAULT_NETWORK].contains(&it)) {
             return Ok(());
@@ -85,11 +130,8 @@ impl Translation<'_> {
 
         let labels = if partner == key {
             let member = |key| Member::new(key, self.full_name(key), &services[key]);
-            let others = entries(services)
-                .map(|it| it.0.as_str())
-                .filter(|it| *it != key);
-            let sidecars = others.filter(|it| owner(services, it, "network_mode") == key);
-            let sidecars: Vec<_> = sidecars.map(member).collect::<Result<_, _>>()?;
+            let sidecars = self.relations.sidecars.get(key).into_iter().flatten();
+            let sidecars: Vec<_> = sidecars.copied().map(member).collect::<Result<_, _>>()?;
             routes::combine(&member(key)?, &sidecars)?
         } else {
             Some(Labels::new())
@@ -128,7 +170,8 @@ impl Translation<'_> {
         while let Some((text, is_inside_read_only)) = next.pop() {
             let name = text.trim_end_matches(":ro").trim_end_matches(":rw");
             let read_only = is_inside_read_only || text.ends_with(":ro");
-            let donor = meant(services, name).or(meant(services, &format!("service:{name}")));
+            let donor =
+                (self.relations.meant(name)).or(self.relations.meant(&format!("service:{name}")));
             let why = || {
                 format!("{name} is no service of this project; name its volumes as external ones")
             };
