@@ -9,6 +9,7 @@ mod build;
 mod files_image;
 mod fill;
 pub mod history;
+mod lfs;
 mod own_images;
 mod plan;
 mod release;
@@ -118,6 +119,9 @@ async fn deploy(
     let earlier = fill::earlier(&session, &project.name).await?;
     let stack = translate::stack(&project, &matches.args, node, &earlier);
     let mut stack = stack.map_err(Error::Plain)?;
+    if source.is_some() {
+        lfs::refuse_pointers(&project, &stack).map_err(Error::Plain)?;
+    }
     let files: Vec<String> = project
         .files
         .iter()

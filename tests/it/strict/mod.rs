@@ -77,6 +77,7 @@ mod shim_isolation;
 pub mod sleep;
 mod sockets;
 mod source_faults;
+mod source_forges;
 mod sources;
 mod stages;
 mod store;

@@ -20,7 +20,7 @@ use tokio::process::{Child, Command};
 use wsw_api::credential::Bound;
 use wsw_builder::Error;
 use wsw_builder::files;
-use wsw_builder::git::{Repository, is_commit};
+use wsw_builder::git::{Repository, is_commit, object_format};
 use wsw_shim_common::search_path;
 
 const PROGRAM: &str = "git";
@@ -36,6 +36,8 @@ const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) const MAX_OUTPUT: u64 = 1 << 20;
 /// Length of a reason in an error text.
 const MAX_REASON: usize = 500;
+/// How git tells of a status from 300 to 308.
+const REDIRECT: &str = "returned error: 30";
 
 /// Variables of the daemon that git gets, too: programs, proxies, certificates.
 const KEPT_VARIABLES: [&str; 9] = [
@@ -159,7 +161,31 @@ fn login(repository: &Repository) -> Vec<(&'static str, String)> {
 }
 
 /// Runs git in a directory and returns its output.
+///
+/// A login follows no redirect. Forges redirect an address without `.git` to the same repository with it, so
+/// that one is asked next.
 pub(super) async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, Error> {
+    let repository = git.repository;
+    let is_redirect = |ended: &Result<String, String>| {
+        repository.own_login().is_some() && ended.as_ref().is_err_and(|it| it.contains(REDIRECT))
+    };
+
+    let mut ended = run_once(git, directory, words).await;
+    let url = repository.url.trim_end_matches('/');
+    if is_redirect(&ended) && !url.ends_with(".git") && !url.contains('=') {
+        let alias = format!("url.{url}.git.insteadOf={url}");
+        ended = run_once(git, directory, &[&["-c", &alias], words].concat()).await;
+    }
+
+    let advice = match is_redirect(&ended) {
+        true => "; a login follows no redirect, so use the repository's new address",
+        false => "",
+    };
+    ended.map_err(|reason| Error::Failed(format!("{repository}: {reason}{advice}")))
+}
+
+/// Returns git's output, or the reason of its failure.
+async fn run_once(git: Git<'_>, directory: &Path, words: &[&str]) -> Result<String, String> {
     let repository = git.repository;
     // For a bare name, the standard library would fork the daemon with all its memory.
     let program = std::env::var("PATH")
@@ -194,23 +220,19 @@ pub(super) async fn run(git: Git<'_>, directory: &Path, words: &[&str]) -> Resul
         .process_group(0)
         .kill_on_drop(true);
     let mut child = command.spawn().map_err(|error| match error.kind() {
-        ErrorKind::NotFound => Error::Failed(format!(
-            "{repository}: the program {PROGRAM} is not installed on this node"
-        )),
-        _ => Error::Failed(format!("{repository}: cannot run {PROGRAM}: {error}")),
+        ErrorKind::NotFound => format!("the program {PROGRAM} is not installed on this node"),
+        _ => format!("cannot run {PROGRAM}: {error}"),
     })?;
     // Declared after the child, so that it is dropped first: until then the id is not used again.
     let mut group = Group::of(&child);
     let (output, errors) = (child.stdout.take(), child.stderr.take());
     let (status, output, errors) = tokio::join!(child.wait(), begin_of(output), begin_of(errors));
     group.0 = None;
-    let status =
-        status.map_err(|error| Error::Failed(format!("{repository}: {PROGRAM}: {error}")))?;
+    let status = status.map_err(|error| format!("{PROGRAM}: {error}"))?;
     if status.success() {
         return Ok(output);
     }
-    let reason = reason(&errors).unwrap_or_else(|| format!("{PROGRAM} ended with {status}"));
-    Err(Error::Failed(format!("{repository}: {reason}")))
+    Err(reason(&errors).unwrap_or_else(|| format!("{PROGRAM} ended with {status}")))
 }
 
 /// Reads a stream to its end, so that its writer never waits, and returns its begin.
@@ -255,26 +277,32 @@ pub(crate) async fn commit(git: Git<'_>, order: Order) -> Result<String, Error> 
         id if is_commit(id) => return Ok(id.to_ascii_lowercase()),
         name => name,
     };
-    // For a tag with a message, the commit has a line of its own.
-    let commit_of_tag = format!("{reference}^{{}}");
-    let words = [
-        "ls-remote",
-        "--quiet",
-        "--",
-        repository.url.as_str(),
-        reference,
-        commit_of_tag.as_str(),
-    ];
-    let listed = tokio::time::timeout(LIST_TIMEOUT, run(git, Path::new("/"), &words)).await;
-    let listed = listed.map_err(|_| {
-        let seconds = LIST_TIMEOUT.as_secs();
-        Error::Failed(format!("{repository}: no answer within {seconds} s"))
-    })??;
-    find_commit(&listed, reference, order).ok_or_else(|| {
+    // A forge has a reference for each merge request, and sends them all unless it is asked for less.
+    if reference != "HEAD" {
+        let listed = list(git, reference, &["--heads", "--tags"]).await?;
+        if let Some(commit) = find_commit(&listed, reference, order) {
+            return Ok(commit);
+        }
+    }
+    find_commit(&list(git, reference, &[]).await?, reference, order).ok_or_else(|| {
         Error::Failed(format!(
             "{repository}: the repository has no branch or tag {reference:?}; a commit needs its full id"
         ))
     })
+}
+
+/// Returns the lines of `git ls-remote` for a reference.
+async fn list(git: Git<'_>, reference: &str, flags: &[&str]) -> Result<String, Error> {
+    let repository = git.repository;
+    // For a tag with a message, the commit has a line of its own.
+    let commit_of_tag = format!("{reference}^{{}}");
+    let operands = ["--", &repository.url, reference, &commit_of_tag];
+    let words = [&["ls-remote", "--quiet"], flags, &operands].concat();
+    let listed = tokio::time::timeout(LIST_TIMEOUT, run(git, Path::new("/"), &words)).await;
+    listed.map_err(|_| {
+        let seconds = LIST_TIMEOUT.as_secs();
+        Error::Failed(format!("{repository}: no answer within {seconds} s"))
+    })?
 }
 
 /// Finds a reference in the lines of `git ls-remote`.
@@ -328,7 +356,8 @@ pub(crate) async fn check_out(
 
 async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
     let url = git.repository.url.as_str();
-    run(git, directory, &["init", "--quiet", "--template="]).await?;
+    let format = format!("--object-format={}", object_format(commit));
+    run(git, directory, &["init", "--quiet", "--template=", &format]).await?;
     // Addresses of submodules may be relative to this one.
     run(git, directory, &["config", "remote.origin.url", url]).await?;
     let one = [

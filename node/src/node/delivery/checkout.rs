@@ -49,6 +49,7 @@ impl Remote {
             ssh = Some(Bound::new(prepared?, places));
         } else {
             let login = secret.map(Login::of_secret).transpose().map_err(named)?;
+            let login = login.map(|login| login.for_forge(&repository));
             repository.login = login.map(|login| Bound::new(login, places));
         }
         Ok(Self { repository, ssh })

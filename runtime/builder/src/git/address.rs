@@ -17,8 +17,9 @@ const GIT_ONLY: [&str; 3] = ["git://", "ssh://", "git@"];
 const GITHUB: &str = "github.com/";
 /// Length of an address. Servers accept no longer lines in a request.
 const MAX_ADDRESS: usize = 8 << 10;
-/// Digits of a commit's id.
-const COMMIT_DIGITS: usize = 40;
+/// Digits of a commit's id with SHA-1 and with SHA-256.
+const SHA1_DIGITS: usize = 40;
+const SHA256_DIGITS: usize = 64;
 
 /// Repository with the part of it that an address names.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,7 +52,16 @@ impl fmt::Debug for Login {
 
 /// Returns true for the full id of a commit.
 pub fn is_commit(text: &str) -> bool {
-    text.len() == COMMIT_DIGITS && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+    [SHA1_DIGITS, SHA256_DIGITS].contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+/// Returns git's name for the hash function that has made the id of a commit.
+pub fn object_format(commit: &str) -> &'static str {
+    match commit.len() {
+        SHA256_DIGITS => "sha256",
+        _ => "sha1",
+    }
 }
 
 impl Login {

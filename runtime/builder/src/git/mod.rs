@@ -11,7 +11,7 @@
 mod address;
 mod source;
 
-pub use address::{Login, Repository, is_commit};
+pub use address::{Login, Repository, is_commit, object_format};
 pub use source::private_key;
 
 use crate::{Client, Error, files};

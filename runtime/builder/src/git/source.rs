@@ -150,6 +150,15 @@ impl Login {
             password: password.to_owned(),
         })
     }
+
+    /// Gives a token the user that the repository's forge expects. Most take any.
+    #[must_use]
+    pub fn for_forge(mut self, repository: &Repository) -> Self {
+        if self.user == TOKEN_USER && repository.https_host() == Some("bitbucket.org") {
+            self.user = "x-token-auth".to_owned();
+        }
+        self
+    }
 }
 
 /// Returns a private key in the form that `ssh` reads, however an editor has saved it. No error quotes it.
@@ -256,6 +265,20 @@ mod tests {
         for place in ["h/a", "git@h:a", "https://me:word@h/a", "https://h/a#main"] {
             assert!(!is_valid("https://h/a", place), "{place}");
         }
+    }
+
+    #[test]
+    fn a_token_gets_the_user_of_its_forge() {
+        let user = |secret: &[u8], address| {
+            let repository = Repository::of_source(address).unwrap();
+            Login::of_secret(secret)
+                .unwrap()
+                .for_forge(&repository)
+                .user
+        };
+        assert_eq!(user(b"abc", "https://bitbucket.org/a/b"), "x-token-auth");
+        assert_eq!(user(b"me:abc", "https://bitbucket.org/a/b"), "me");
+        assert_eq!(user(b"abc", "https://example.org/a/b"), TOKEN_USER);
     }
 
     #[test]
