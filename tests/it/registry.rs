@@ -439,3 +439,19 @@ mod strict {
         );
     }
 }
+
+#[test]
+fn one_off_task_pulls_with_the_login_of_its_service() {
+    require!(Registry::PROGRAM, Registry::LOGIN);
+    let (node, registry) = (Node::swarm(), Registry::with_login());
+    registry.artifact("team/sum", "1", &guest("sum"));
+    log_in(&node, &registry.host(), "d2VuZHk6czNjcmV0LXBhc3M=");
+    let flags = "-d --with-registry-auth --replicas 0 --name tools";
+    node.line(&format!(
+        "service create {flags} {}/team/sum:1",
+        registry.host()
+    ))
+    .ok();
+
+    assert!(node.line("service run tools 1 41").ok().contains("42"));
+}

@@ -10,9 +10,11 @@ use crate::names;
 use crate::resolve;
 use crate::routes::{gateway, hidden_passwords, ownership, payloads, service_networks};
 use http::{HeaderMap, StatusCode, header};
+use wsw_api::access::stack_of;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::entry::Outcome;
 use wsw_api::feature::Feature;
+use wsw_api::labels::ONE_OFF;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
 use wsw_api::spec::{ServiceMode, ServiceSpec, TaskSpec};
 use wsw_api::{Error, Service};
@@ -86,6 +88,24 @@ fn is_docker_client(headers: &HeaderMap) -> bool {
     name.is_some_and(|name| name.as_bytes().starts_with(DOCKER_CLIENT))
 }
 
+/// Returns the stored login of the service whose image a one-off task runs. No client can read it.
+async fn login_of_original(
+    call: &Call,
+    copy: &ServiceSpec,
+) -> Result<Option<RegistryAuth>, ApiError> {
+    let Some(name) = copy.task.container.labels.get(ONE_OFF) else {
+        return Ok(None);
+    };
+    let state = call.backend.view().await?;
+    let original = state.service_by_name(name).filter(|original| {
+        let stack = stack_of(&original.spec.annotations.labels);
+        let is_of_same_stack = stack.is_some() && stack == stack_of(&copy.annotations.labels);
+        original.spec.task.container.image == copy.task.container.image
+            && (call.restricted()).is_none_or(|user| is_of_same_stack && user.has_stack(stack))
+    });
+    Ok(original.and_then(|it| state.registry_auth(&it.id)?.current))
+}
+
 /// `POST /services/create`.
 pub async fn create(mut call: Call) -> Answer {
     let mut body = call.json::<api::ServiceSpec>().await?;
@@ -102,7 +122,10 @@ pub async fn create(mut call: Call) -> Answer {
     hidden_passwords::of_new_service(&call, &mut spec.task).await?;
     changed_settings::check(&spec.task, None)?;
     check_features(&call, &spec).await?;
-    let auth = transfers::auth(&call.headers, &spec.task.container.image)?;
+    let auth = match transfers::auth(&call.headers, &spec.task.container.image)? {
+        None => login_of_original(&call, &spec).await?,
+        given => given,
+    };
     super::service_images::admit(&call, &mut spec, auth.clone()).await?;
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
