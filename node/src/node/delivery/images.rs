@@ -5,9 +5,11 @@
 use super::{CHECK_INTERVAL, Shared};
 use crate::host::now;
 use futures_util::{StreamExt, stream};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use wsw_api::reference::name_and_digest;
 use wsw_images::Images;
+use wsw_planner::Store;
 use wsw_planner::follow::{self, Question};
 
 /// Registries that are asked at a time.
@@ -73,9 +75,9 @@ async fn ask_all(
         }
     }
     let answers = groups.into_iter().map(|group| {
-        let images = images.clone();
+        let (images, architectures) = (images.clone(), architectures(&shared.manager.store()));
         async move {
-            let digest = ask(&images, group.first()?).await;
+            let digest = ask(&images, group.first()?, &architectures).await;
             Some((group, digest))
         }
     });
@@ -92,27 +94,40 @@ async fn ask_all(
     Some(writes)
 }
 
-/// Returns the tag's digest, if the registry is the one that the running image has come from.
-async fn ask(images: &Images, question: &Question) -> Result<String, String> {
+/// Returns the architectures whose images some node runs, also by emulation.
+fn architectures(view: &Store) -> BTreeSet<String> {
+    let descriptions = view.nodes().map(|node| &node.description);
+    let platforms = descriptions.flat_map(|it| it.platforms.iter().chain([&it.platform]));
+    let all = platforms.map(|it| it.architecture.clone());
+    all.filter(|it| !it.starts_with("wasm")).collect()
+}
+
+/// Returns the tag's digest, if the registry is the one that the running image has come from. Returns the running
+/// digest if the tag has changed only for other architectures.
+async fn ask(
+    images: &Images,
+    question: &Question,
+    architectures: &BTreeSet<String>,
+) -> Result<String, String> {
     let (image, auth) = (&question.image, question.auth.as_ref());
     let (name, running) = name_and_digest(image);
     if images.resolve(image).is_ok_and(|it| it.is_local()) && !images.is_pushed(name) {
         return Err("the image was built or loaded in the swarm, so it has no registry".into());
     }
-    let found = images
-        .look(name, auth)
-        .await
-        .map_err(|error| error.message)?;
+    let found = (images.variants(name, auth).await).map_err(|error| error.message)?;
     if running.is_empty() {
         return Err("the service's image has no digest to compare with; update it without --no-resolve-image".into());
     }
-    if found.digest != running && !question.is_known {
-        images.look(image, auth).await.map_err(|error| {
-            format!(
-                "the registry may not be that of the running image: {}",
-                error.message
-            )
-        })?;
+    if found.digest == running {
+        return Ok(found.digest);
     }
-    Ok(found.digest)
+
+    match images.variants(image, auth).await {
+        Ok(old) if old.are_same_for(&found, architectures) => Ok(old.digest),
+        Err(error) if !question.is_known => Err(format!(
+            "the registry may not be that of the running image: {}",
+            error.message
+        )),
+        _ => Ok(found.digest),
+    }
 }

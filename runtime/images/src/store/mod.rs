@@ -48,6 +48,7 @@ mod shared;
 mod sharing;
 mod sources;
 mod temporary;
+mod variants;
 
 pub use assemble::{NewImage, NewLayer};
 pub use claims::ClaimedImage;

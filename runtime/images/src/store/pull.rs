@@ -427,7 +427,7 @@ pub(super) fn platform_of(manifest: &ImageManifest, config: &[u8]) -> Platform {
 
 /// Returns the media type in the document itself, else derives it from the document's fields, else
 /// from the response header.
-fn media_type(fetched: &ManifestResponse) -> String {
+pub(super) fn media_type(fetched: &ManifestResponse) -> String {
     let parsed: serde_json::Value = wsw_gojson::from_slice(&fetched.bytes).unwrap_or_default();
     let own = wsw_gojson::field(&parsed, "mediaType").as_str();
     match own.filter(|own| !own.is_empty()) {
