@@ -133,6 +133,8 @@ pub enum Feature {
     SafeBackups,
     /// The time at which a service has got its images.
     ImageTimes,
+    /// The label with the versions of the secrets and configs that routes name.
+    RouteVersions,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -171,6 +173,7 @@ impl Feature {
             | Self::Goodbyes
             | Self::SafeBackups
             | Self::ImageTimes
+            | Self::RouteVersions
             | Self::BoundCredentials
             | Self::RepositoryKeys
             | Self::Suspensions => 13,

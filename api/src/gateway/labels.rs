@@ -10,7 +10,7 @@ use super::route::{
 };
 use super::{host, htpasswd, log_id, path};
 use crate::error::{Error, Result};
-use crate::id::ServiceId;
+use crate::id::{PayloadId, ServiceId};
 use crate::labels::{self, HTTP_PREFIX as PREFIX, Labels};
 use crate::payload::{Payload, PayloadKind};
 use crate::shim::Ranges;
@@ -91,6 +91,19 @@ pub fn payloads(labels: &Labels) -> impl Iterator<Item = (PayloadKind, &str)> {
         "error-page" => Some((PayloadKind::Config, value)),
         _ => None,
     })
+}
+
+/// Secrets with the files of `htpasswd`, by their names in the labels.
+pub fn password_files(labels: &Labels) -> impl Iterator<Item = &str> {
+    own(labels).filter_map(|(_, setting, value)| (setting == "auth").then_some(value))
+}
+
+/// The versions of [`payloads`] that a release has chosen.
+pub fn versions(labels: &Labels) -> impl Iterator<Item = PayloadId> {
+    let listed = labels.get(labels::ROUTE_VERSIONS).into_iter();
+    listed
+        .flat_map(|it| it.split(','))
+        .filter_map(|it| it.parse().ok())
 }
 
 /// True if managers of version 0.3.0 could not read the labels.

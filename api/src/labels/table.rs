@@ -131,6 +131,9 @@ labels! {
         /// As under Compose, a task finds itself under the service's names, tasks are reached while none is
         /// healthy yet, and an exit with 0 does not fail an update. `wsw deploy` sets it.
         COMPOSE = "wsw.compose": TRUE_OR_FALSE, default: "false", feature: OPTIONS;
+        /// Versions of the secrets and configs that its routes name, so that a rollback restores them.
+        /// `wsw deploy` sets it.
+        ROUTE_VERSIONS = "wsw.route-versions": Text("a list of IDs"), feature: Some(Feature::RouteVersions);
     }
     Outage {
         /// With `keep`, tasks stay on a node that is offline, and the node restarts them. A label of the

@@ -19,6 +19,7 @@ mod cluster_bad;
 mod crash;
 pub mod deploy;
 mod deploy_data;
+mod deploy_routes;
 mod downgrade;
 pub mod failover;
 mod faults_links;

@@ -94,6 +94,8 @@ impl Asks<'_> {
             | Id::HTTP_LOGIN_HEADERS
             | Id::HTTP_RATE
             | Id::HTTP_COMPRESS => {}
+            // It chooses among the versions of what other labels name, and those labels ask for the chosen one.
+            Id::ROUTE_VERSIONS => {}
             // These concern the service's own tasks, ports, secrets and volumes.
             Id::SCALE_TARGET
             | Id::SCALE_MAX

@@ -14,13 +14,13 @@ use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::floating::Holder;
 use wsw_api::gateway::certificate::{Certificate, hosts};
-use wsw_api::gateway::labels;
 use wsw_api::gateway::route::{Rule, Tls};
 use wsw_api::gateway::settings::{CONFIG, Settings};
+use wsw_api::gateway::{htpasswd, labels};
 use wsw_api::id::NodeId;
 use wsw_api::labels::HTTP_TLS;
 use wsw_api::object::Service;
-use wsw_api::payload::{Payload, PayloadData, PayloadKind, PayloadSpec};
+use wsw_api::payload::{Payload, PayloadData, PayloadKind, PayloadSpec, VERSION_OF};
 use wsw_api::spec::{PortConfig, Protocol, PublishMode, ServiceSpec};
 use wsw_api::time::Time;
 
@@ -99,14 +99,41 @@ fn check_ports(view: &Store, old: Option<&Service>, spec: &ServiceSpec) -> Resul
     }
 }
 
+/// Refuses a new version of a secret that a route would take at once, and could not read.
+fn check_passwords(view: &Store, new: &PayloadSpec) -> Result<()> {
+    let Some(old) = view.payload_by_name(PayloadKind::Secret, &new.annotations.name) else {
+        return Ok(());
+    };
+    let is_for_all = new.annotations.labels.contains_key(VERSION_OF);
+    let takes_it = |service: &&Arc<Service>| {
+        let (spec, own) = (&service.spec, &service.spec.annotations.labels);
+        let mut named = labels::password_files(own)
+            .filter_map(|name| view.newest_of_label(spec, PayloadKind::Secret, name));
+        let mut chosen = labels::versions(own).filter_map(|id| view.payload(&id));
+        named.any(|it| it.id == old.id) && (is_for_all || !chosen.any(|it| it.family == old.family))
+    };
+    match view.services().find(takes_it) {
+        None => Ok(()),
+        Some(_) => htpasswd::check(&new.data).map_err(|why| {
+            invalid(format!(
+                "secret {} has the passwords of a route: {why}",
+                old.name()
+            ))
+        }),
+    }
+}
+
 /// Checks the content of the gateway's config. Version 0.2.0 had no gateway, so a swarm without routes may
 /// have an unrelated config of that name.
 pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec) -> Result<()> {
+    if kind == PayloadKind::Secret {
+        return check_passwords(view, spec);
+    }
     let is_meant = || {
         Settings::are_named_in(spec.data.reveal())
             || view.services().any(|it| view.is_routed(&it.spec))
     };
-    if kind == PayloadKind::Config && spec.annotations.name == CONFIG && is_meant() {
+    if spec.annotations.name == CONFIG && is_meant() {
         let settings =
             Settings::parse(spec.data.reveal()).map_err(|error| invalid(error.message))?;
         if Settings::needs_front_door(spec.data.reveal()) {

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use wsw_api::entry::{Change, MAX_ENTRY_BYTES, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
+use wsw_api::gateway::labels::versions;
 use wsw_api::id::PayloadId;
 use wsw_api::payload::Payload;
 use wsw_api::release::{CANCELLED, Failure, MAX_RELEASE_SERVICES, Part, Release, State};
@@ -159,8 +160,13 @@ pub(crate) fn put(head: Release) -> Change {
 
 /// Removes releases, and the replaced versions of secrets and configs that only they refer to.
 pub(crate) fn removal(view: &Store, gone: &[&StoredRelease]) -> Vec<Change> {
-    let specs = gone.iter().flat_map(|release| release.specs());
-    let replaced = specs
+    let specs = || gone.iter().flat_map(|release| release.specs());
+    let of_routes = specs()
+        .flat_map(|spec| versions(&spec.annotations.labels))
+        .filter_map(|id| view.payload(&id))
+        .filter(|it| it.name().starts_with(&format!("{}.v", it.family)))
+        .filter(|it| super::gateway::check_unused(view, it).is_ok());
+    let replaced = specs()
         .flat_map(|spec| &spec.task.container.payloads)
         .filter(|it| {
             view.payload(&it.id)
@@ -170,7 +176,10 @@ pub(crate) fn removal(view: &Store, gone: &[&StoredRelease]) -> Vec<Change> {
         let is_gone = |it: &StoredRelease| gone.iter().any(|gone| gone.head == it.head);
         view.payload_in_use(id).is_some() || view.releases().any(|it| !is_gone(it) && it.uses(id))
     };
-    let unused: BTreeSet<PayloadId> = replaced.map(|it| it.id).collect();
+    let unused: BTreeSet<PayloadId> = replaced
+        .map(|it| it.id)
+        .chain(of_routes.map(|it| it.id))
+        .collect();
     let releases = gone.iter().map(|it| Change::RemoveRelease {
         stack: it.head.stack.clone(),
         number: it.head.number,

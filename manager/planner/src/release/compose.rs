@@ -2,10 +2,12 @@
 
 use super::difference;
 use crate::{Store, kept, volumes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::automation::STACK;
 use wsw_api::feature::Feature;
-use wsw_api::labels::COMPOSE;
+use wsw_api::gateway::labels::payloads;
+use wsw_api::labels::{COMPOSE, ROUTE_VERSIONS};
+use wsw_api::payload::Payload;
 use wsw_api::service_labels::is_compose;
 use wsw_api::spec::{RestartCondition, ServiceMode, ServiceSpec};
 
@@ -41,6 +43,23 @@ pub fn add_defaults(view: &Store, spec: &mut ServiceSpec, has_restart_policy: bo
         {
             aliases.push(name.clone());
         }
+    }
+}
+
+/// Notes which versions of the project's own secrets and configs the routes of a service get. So a new version
+/// takes effect when the release writes the service, and goes back with it.
+pub fn choose_versions(view: &Store, spec: &mut ServiceSpec, is_own: impl Fn(&Payload) -> bool) {
+    let named = payloads(&spec.annotations.labels)
+        .filter_map(|(kind, name)| view.newest_of_label(spec, kind, name));
+    let ids: BTreeSet<String> = named
+        .filter(|it| is_own(it))
+        .map(|it| it.id.to_string())
+        .collect();
+
+    let labels = &mut spec.annotations.labels;
+    labels.remove(ROUTE_VERSIONS);
+    if !ids.is_empty() && view.knows(Feature::RouteVersions) {
+        labels.insert(ROUTE_VERSIONS.into(), Vec::from_iter(ids).join(","));
     }
 }
 

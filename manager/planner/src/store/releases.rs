@@ -5,6 +5,7 @@ use imbl::OrdMap;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::access::stack_of;
+use wsw_api::gateway::labels::versions;
 use wsw_api::id::PayloadId;
 use wsw_api::object::Service;
 use wsw_api::release::{Part, Release, State, Step};
@@ -29,8 +30,10 @@ impl StoredRelease {
 
     /// True if one of its specs refers to the secret or config.
     pub fn uses(&self, payload: &PayloadId) -> bool {
-        let mut references = self.specs().flat_map(|spec| &spec.task.container.payloads);
-        references.any(|reference| reference.id == *payload)
+        self.specs().any(|spec| {
+            (spec.task.container.payloads.iter()).any(|reference| reference.id == *payload)
+                || versions(&spec.annotations.labels).any(|id| id == *payload)
+        })
     }
 }
 

@@ -173,17 +173,27 @@ pub(super) async fn check_certificates(
     old: Option<&Service>,
     spec: &ServiceSpec,
 ) -> Result<Vec<String>, Error> {
+    match labels::payloads(&spec.annotations.labels).next() {
+        None => Ok(Vec::new()),
+        Some(_) => check_certificates_in(call, &call.backend.view().await?, old, spec),
+    }
+}
+
+/// The same in a state that may have secrets which are not stored yet.
+pub(super) fn check_certificates_in(
+    call: &Call,
+    view: &Store,
+    old: Option<&Service>,
+    spec: &ServiceSpec,
+) -> Result<Vec<String>, Error> {
     let own = &spec.annotations.labels;
     if labels::payloads(own).next().is_none()
         || old.is_some_and(|it| it.spec.annotations.labels == *own)
     {
         return Ok(Vec::new());
     }
-    let (view, id) = (
-        call.backend.view().await?,
-        old.map(|it| it.id).unwrap_or_default(),
-    );
-    let routing = Routing::with(&view, Some((id, spec)));
+    let id = old.map(|it| it.id).unwrap_or_default();
+    let routing = Routing::with(view, Some((id, spec)));
     let swarm = view.cluster().map(|it| &it.spec.annotations.labels);
     let is_on_disk = Offline::of(spec, swarm) == Offline::KeepWithSecrets;
     // The planner refuses the secret of others, and the user must learn nothing about it.
@@ -202,7 +212,7 @@ pub(super) async fn check_certificates(
         if let Some(Tls::Secret(name)) = &route.tls
             && may_read(name)
         {
-            let read = read_secret(&view, name).map_err(Error::invalid)?;
+            let read = read_secret(view, name).map_err(Error::invalid)?;
             for host in route.hosts() {
                 // The planner warns of routes whose host is a wildcard.
                 let is_exposed = is_on_disk

@@ -17,7 +17,7 @@ use wsw_api::gateway::{DEFAULT_PORT, host};
 use wsw_api::id::{PayloadId, ServiceId};
 use wsw_api::labels::{Labels, OFFLINE_SECRETS};
 use wsw_api::offline::Offline;
-use wsw_api::payload::{Payload, PayloadKind};
+use wsw_api::payload::{Payload, PayloadKind, VERSION_OF};
 use wsw_api::spec::{Protocol, ServiceSpec};
 
 /// Encoded size of one service's routes, which travel as one row.
@@ -166,8 +166,34 @@ fn full_names(stack: Option<&str>, name: &str) -> impl Iterator<Item = String> {
 }
 
 impl Store {
-    /// Finds the secret or config that a label of a service names.
+    /// Finds the secret or config that a label of a service names: the version that a release has chosen, unless
+    /// a user has stored a later one for all its services.
     pub(crate) fn payload_of_label(
+        &self,
+        spec: &ServiceSpec,
+        kind: PayloadKind,
+        name: &str,
+    ) -> Option<&Payload> {
+        let newest = self.newest_of_label(spec, kind, name)?;
+        let is_earlier = |it: &&Payload| {
+            (it.kind, &it.family) == (kind, &newest.family)
+                && (it.name().strip_prefix(newest.name())).is_some_and(|it| it.starts_with(".v"))
+        };
+        let chosen = labels::versions(&spec.annotations.labels)
+            .filter_map(|id| Some(&**self.payload(&id)?))
+            .find(is_earlier);
+        let Some(chosen) = chosen else {
+            return Some(newest);
+        };
+
+        let replaced = self.payload_versions(kind, &newest.family).map(|it| &**it);
+        let all = replaced.filter(is_earlier).chain([newest]);
+        let by_hand = all.filter(|it| it.spec.annotations.labels.contains_key(VERSION_OF));
+        by_hand.chain([chosen]).max_by_key(|it| it.version)
+    }
+
+    /// Finds the version that has the name in a label now.
+    pub(crate) fn newest_of_label(
         &self,
         spec: &ServiceSpec,
         kind: PayloadKind,

@@ -8,7 +8,7 @@ use super::{data, images};
 use crate::call::Call;
 use crate::convert::{changed_settings, payload, service};
 use crate::error::ApiError;
-use crate::routes::{hidden_passwords, service_networks, stopped_services};
+use crate::routes::{gateway, hidden_passwords, service_networks, stopped_services};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -120,6 +120,11 @@ impl Trial {
         trial
             .warnings
             .extend(idle_traefik_labels(view, &trial.parts));
+        for part in trial.parts.iter().filter(|it| it.step == Step::Waiting) {
+            let checked = trial_of_certificates(call, &copy, part);
+            (trial.warnings)
+                .extend(checked.map_err(|error| of("service", &part.name, error.into()))?);
+        }
         let warnings = release::review(copy, &trial.parts, now, &mut rand::random)?;
         trial.warnings.extend(warnings);
         Ok(trial)
@@ -266,7 +271,7 @@ impl Trial {
         Ok(())
     }
 
-    /// Gives the name of a secret or config this content, since routes and backups go by the name. Services
+    /// Gives the name of a secret or config this content, since backups and other stacks go by the name. Services
     /// keep an earlier version with the same content, so that the release after a rollback replaces no task.
     fn add_payload(
         &mut self,
@@ -353,6 +358,8 @@ impl Trial {
         spec.task.host_network = has_host;
         hidden_passwords::of_service(&mut spec.task, copy.service_by_name(&spec.annotations.name))?;
         service_networks::add_known_specs(copy, &mut spec.task);
+        let is_own = |it: &Payload| self.payloads.contains_key(&(it.kind, it.name().to_owned()));
+        release::choose_versions(copy, &mut spec, is_own);
         Ok(spec)
     }
 
@@ -440,6 +447,17 @@ impl Trial {
 }
 
 type Wanted = BTreeMap<String, (Option<ServiceSpec>, Option<RegistryAuth>)>;
+
+/// Refuses a secret that a route cannot use as its certificate; returns warnings.
+fn trial_of_certificates(call: &Call, copy: &Store, part: &Part) -> Result<Vec<String>, Error> {
+    let Some(spec) = &part.spec else {
+        return Ok(Vec::new());
+    };
+    let old = copy.service_by_name(&part.name).map(|it| &**it);
+    let warnings = gateway::check_certificates_in(call, copy, old, spec)?;
+    let named = |text: &String| format!("service {}: {text}", part.name);
+    Ok(warnings.iter().map(named).collect())
+}
 
 /// Warns of Traefik's labels that nothing reads.
 fn idle_traefik_labels(view: &Store, parts: &[Arc<Part>]) -> Option<String> {
