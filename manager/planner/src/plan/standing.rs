@@ -3,11 +3,14 @@
 //! Owns: what a release waits for. Updates judge by their own settings (`update/`); a new service
 //! has no update, so its failures are counted here.
 
+use super::nodes::takes_tasks;
 use super::restart::Cause;
 use super::update::early_stage;
 use super::{after, cron, is_current, job};
 use crate::Store;
-use std::collections::BTreeSet;
+use crate::constraint::Constraint;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::requests::failure_in;
 use wsw_api::id::TaskId;
@@ -15,7 +18,7 @@ use wsw_api::object::{Service, UpdateState};
 use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::{RestartCondition, UpdateConfig};
 use wsw_api::task::{DesiredState, Task, TaskState};
-use wsw_api::time::Time;
+use wsw_api::time::{Nanos, Time};
 
 /// Restarts that a slot gets: programs often exit while their database is starting.
 const RESTARTS: u64 = 2;
@@ -89,15 +92,15 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
         } else {
             view.replicas(service)
         };
-        u64::try_from(up.len()).unwrap_or(u64::MAX) >= least && missing.next().is_none()
+        u64::try_from(up.len()).unwrap_or(u64::MAX) >= least
+            && missing.next().is_none()
+            && !(spec.mode.is_global() && lacks_a_node(view, service))
     };
     let config = spec.update.unwrap_or_default();
     let stage = service.stage();
     if is_up && stage.and(early_stage(view, service, written)).is_none() {
-        let monitor = Some(config.monitor).filter(|it| *it > 0);
-        let monitor = monitor.unwrap_or(UpdateConfig::default().monitor);
         let running = wanted().filter_map(|task| task.running_at).max();
-        let until = running.map_or(written, |at| at.after(monitor));
+        let until = running.map_or(written, |at| at.after(monitor(service)));
         return Standing::Up(
             Some(until).filter(|_| !state.is_some_and(UpdateState::is_in_progress)),
         );
@@ -129,6 +132,55 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
         since: Some(since).filter(|_| !is_held && !new().any(is_at_work)),
         has_started: tasks().any(|task| is_new(task) && after::has_started(view, task)),
     }
+}
+
+/// True if a global service is still to get its task on some node. A release judges it before the next plan.
+fn lacks_a_node(view: &Store, service: &Service) -> bool {
+    let has_come = |task: &&Arc<Task>| {
+        task.desired.wants_run()
+            || (Cause::of(task) == Cause::Task && is_current(view, service, task))
+    };
+    let tasks = view.tasks_of_service(&service.id).filter(has_come);
+    let reached: BTreeSet<_> = tasks.filter_map(|task| task.node).collect();
+    let constraints =
+        Constraint::parse_all(&service.spec.task.placement.constraints).unwrap_or_default();
+    let mut others = view.nodes().filter(|node| !reached.contains(&node.id));
+    others.any(|node| takes_tasks(node) && constraints.iter().all(|it| it.matches(node)))
+}
+
+/// True if a slot's task has exited by itself after it had been judged, and the restart policy gives it no successor.
+pub(crate) fn has_stopped(view: &Store, service: &Service) -> bool {
+    let spec = &service.spec;
+    if spec.mode.is_job() || is_stopped(&spec.annotations.labels) || view.is_asleep(service) {
+        return false;
+    }
+    let mut newest = BTreeMap::new();
+    for task in view.tasks_of_service(&service.id) {
+        let slot = (task.slot, task.node.filter(|_| spec.mode.is_global()));
+        let rank = |task: &Task| (task.desired.wants_run(), task.meta.created_at, task.id);
+        let known = newest.entry(slot).or_insert(task);
+        if rank(task) > rank(known) {
+            *known = task;
+        }
+    }
+
+    let judged_at = |task: &Task| Some(task.running_at?.after(monitor(service)));
+    newest.values().any(|task| {
+        task.desired == DesiredState::Shutdown
+            && Cause::of(task) == Cause::Task
+            && is_current(view, service, task)
+            && judged_at(task).is_some_and(|at| task.ended_at >= Some(at))
+    })
+}
+
+/// Time for which a new task has to run.
+fn monitor(service: &Service) -> Nanos {
+    let own = service
+        .spec
+        .update
+        .map(|it| it.monitor)
+        .filter(|it| *it > 0);
+    own.unwrap_or(UpdateConfig::default().monitor)
 }
 
 /// True if the service's spec is no version to return to: its update has failed, or its tasks fail before

@@ -1,9 +1,10 @@
 //! What a release adds to the services of a project, so that they behave as under Compose.
 
 use super::difference;
+use crate::plan::standing::has_stopped;
 use crate::{Store, kept, volumes};
 use std::collections::{BTreeMap, BTreeSet};
-use wsw_api::automation::STACK;
+use wsw_api::automation::{Automation, Condition, STACK};
 use wsw_api::feature::Feature;
 use wsw_api::gateway::labels::payloads;
 use wsw_api::labels::{COMPOSE, ROUTE_VERSIONS};
@@ -44,6 +45,29 @@ pub fn add_defaults(view: &Store, spec: &mut ServiceSpec, has_restart_policy: bo
             aliases.push(name.clone());
         }
     }
+}
+
+/// Returns the names of the servers that have exited and stay down, which a deployment starts again. A service
+/// that has no port, route or dependent may have done its work, and must not do it twice.
+pub fn stopped_servers(view: &Store, specs: &[&ServiceSpec]) -> BTreeSet<String> {
+    let mut needed = BTreeSet::new();
+    for labels in specs.iter().map(|spec| &spec.annotations.labels) {
+        let after = Automation::of_stored(labels).after;
+        let running = after
+            .iter()
+            .filter(|it| it.condition != Condition::Completed);
+        needed.extend(running.flat_map(|it| it.names(labels)));
+    }
+
+    let is_server = |spec: &ServiceSpec| {
+        !spec.endpoint.ports.is_empty()
+            || view.is_routed(spec)
+            || needed.contains(&spec.annotations.name)
+    };
+    let servers = specs.iter().filter(|spec| is_server(spec));
+    let current = servers.filter_map(|spec| view.service_by_name(&spec.annotations.name));
+    let stopped = current.filter(|service| has_stopped(view, service));
+    stopped.map(|service| service.name().to_owned()).collect()
 }
 
 /// Notes which versions of the project's own secrets and configs the routes of a service get. So a new version

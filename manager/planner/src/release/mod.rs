@@ -21,7 +21,7 @@ mod tests;
 mod writes;
 
 pub(crate) use agenda::Stacks;
-pub use compose::{add_defaults, choose_versions, inherit_volumes};
+pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_servers};
 pub use difference::{difference, pauses};
 pub use preview::{begin, next_number, review, successions, try_out};
 pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};

@@ -377,3 +377,44 @@ fn the_users_of_a_stack_get_no_history_of_an_earlier_one() {
         assert_eq!(world.store.release("app", 1).is_none(), is_removed);
     }
 }
+
+#[test]
+fn a_release_waits_for_the_further_nodes_of_a_global_service() {
+    let global = |constraints: Vec<String>| {
+        let mut spec = service("web", &[]);
+        spec.mode = wsw_api::spec::ServiceMode::Global;
+        spec.task.placement.constraints = constraints;
+        spec
+    };
+    let mut world = World::latest(2);
+    let first = format!("node.id=={}", crate::fixture::node_id(1));
+    begin(&mut world, vec![global(vec![first])]).unwrap();
+    assert_eq!(finish(&mut world, true), State::Complete);
+
+    begin(&mut world, vec![global(Vec::new())]).unwrap();
+    world.lead();
+    let state = |world: &World| world.store.last_release("app").unwrap().head.state;
+    assert_eq!(state(&world), State::Deploying);
+    assert_eq!(finish(&mut world, true), State::Complete);
+    let running = (world.store.tasks()).filter(|it| it.status.state == TaskState::Running);
+    assert_eq!(running.count(), 2);
+}
+
+#[test]
+fn only_servers_that_have_exited_are_started_again() {
+    let once = |name: &str| {
+        let mut spec = service(name, &[]);
+        spec.task.restart.condition = wsw_api::spec::RestartCondition::OnFailure;
+        spec
+    };
+    let specs = vec![once("db"), once("import"), after(service("web", &[]), "db")];
+    let mut world = deployed(specs.clone());
+    let stopped = |world: &World| super::stopped_servers(&world.store, &Vec::from_iter(&specs));
+    assert!(stopped(&world).is_empty());
+
+    for task in Vec::from_iter(world.store.tasks().cloned()) {
+        world.say(&task, TaskState::Complete);
+    }
+    world.lead();
+    assert_eq!(Vec::from_iter(stopped(&world)), ["app_db"]);
+}

@@ -152,6 +152,8 @@ impl Trial {
             .map(|it| (it.spec().name(), it))
             .collect();
         let donors = |name: &str| given.get(name).map_or(&[][..], |it| it.volumes_from());
+        let specs = Vec::from_iter(wanted.values().filter_map(|it| it.0.as_ref()));
+        let stopped = release::stopped_servers(view, &specs);
         // A service lists the donors of its donors too, so these come before it.
         let mut names: Vec<String> = wanted.keys().cloned().collect();
         names.sort_by_key(|name| donors(name).len());
@@ -166,8 +168,8 @@ impl Trial {
                 }
             }
             // A restart by hand is no difference.
-            spec.task.force_update =
-                (view.service_by_name(&name)).map_or(0, |it| it.spec.task.force_update);
+            let restarts = (view.service_by_name(&name)).map_or(0, |it| it.spec.task.force_update);
+            spec.task.force_update = restarts.wrapping_add(stopped.contains(&name).into());
             let own_volume = |task, target: &str| call.backend.own_volume(task, target);
             let remarks = match hints.get(&name) {
                 Some(hints) => kept::complete(view, &mut spec, hints, &own_volume),
