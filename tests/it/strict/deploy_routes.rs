@@ -57,4 +57,11 @@ secrets: {{users: {{file: users}}}}"
     let fails = format!("{}, deploy: {PATIENT}", kind.failing());
     deploy(&users("bob"), &fails).failed();
     admits_only("eve");
+
+    // The name is with the version of the failed release.
+    assert!(site.line("secret rm app_users").failed().contains("in use"));
+    update(&users("bob")).ok();
+    admits_only("bob");
+    deploy(&users("bob"), &fails).failed();
+    admits_only("bob");
 }

@@ -156,13 +156,29 @@ pub(super) fn check_payload(view: &Store, kind: PayloadKind, spec: &PayloadSpec)
     Ok(())
 }
 
+/// True if a route has an earlier version in place of this one, as after a rollback.
+pub(super) fn is_passed_over(view: &Store, newest: &Payload) -> bool {
+    view.services().any(|service| {
+        labels::payloads(&service.spec.annotations.labels).any(|(kind, name)| {
+            let is_it = |found: Option<&Payload>| found.is_some_and(|it| it.id == newest.id);
+            is_it(view.newest_of_label(&service.spec, kind, name))
+                && !is_it(view.payload_of_label(&service.spec, kind, name))
+        })
+    })
+}
+
 /// Refuses the removal of a secret or config that a route names.
 pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
     let names_it = |service: &&Arc<Service>| {
         let names = labels::payloads(&service.spec.annotations.labels);
-        let mut found =
-            names.filter_map(|(kind, name)| view.payload_of_label(&service.spec, kind, name));
-        found.any(|it| it.id == payload.id)
+        // An earlier version is found through the newest one.
+        let found = names.flat_map(|(kind, name)| {
+            [
+                view.payload_of_label(&service.spec, kind, name),
+                view.newest_of_label(&service.spec, kind, name),
+            ]
+        });
+        found.flatten().any(|it| it.id == payload.id)
     };
     match view.services().find(names_it) {
         None => Ok(()),

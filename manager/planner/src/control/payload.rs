@@ -52,7 +52,7 @@ pub(super) fn create(
     }
     let rollover = earlier.is_some();
     if let Some(earlier) = earlier.filter(|earlier| earlier.name() == name) {
-        if is_same(&earlier.spec, spec) {
+        if is_same(&earlier.spec, spec) && !super::gateway::is_passed_over(view, earlier) {
             return Ok(unchanged(earlier));
         }
         return Ok(replace(view, earlier, spec, rollover, mint));
@@ -108,11 +108,20 @@ pub(super) fn update(
             ..decision
         });
     }
+    // The mark of a version that a user has stored keeps routes from going back to an earlier one.
+    let mut annotations = spec.annotations.clone();
+    let mark = old
+        .spec
+        .annotations
+        .labels
+        .get(VERSION_OF)
+        .filter(|_| is_of_stack);
+    (annotations.labels).extend(mark.map(|it| (VERSION_OF.to_owned(), it.clone())));
     Ok(Decision {
         guards: vec![Guard::PayloadVersion(*id, version)],
         changes: vec![Change::DescribePayload {
             id: *id,
-            annotations: spec.annotations.clone(),
+            annotations,
             rollover: old.rollover,
         }],
         outcome: Outcome::Done,

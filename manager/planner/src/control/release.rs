@@ -165,16 +165,18 @@ pub(crate) fn removal(view: &Store, gone: &[&StoredRelease]) -> Vec<Change> {
         .flat_map(|spec| versions(&spec.annotations.labels))
         .filter_map(|id| view.payload(&id))
         .filter(|it| it.name().starts_with(&format!("{}.v", it.family)))
-        .filter(|it| super::gateway::check_unused(view, it).is_ok());
+        .filter(|it| gone.iter().any(|release| release.uses(it)));
     let replaced = specs()
         .flat_map(|spec| &spec.task.container.payloads)
         .filter(|it| {
             view.payload(&it.id)
                 .is_some_and(|now| now.name() != it.name)
         });
-    let is_needed = |id: &PayloadId| {
+    let is_needed = |payload: &Arc<Payload>| {
         let is_gone = |it: &StoredRelease| gone.iter().any(|gone| gone.head == it.head);
-        view.payload_in_use(id).is_some() || view.releases().any(|it| !is_gone(it) && it.uses(id))
+        view.payload_in_use(&payload.id).is_some()
+            || super::gateway::check_unused(view, payload).is_err()
+            || view.releases().any(|it| !is_gone(it) && it.uses(payload))
     };
     let unused: BTreeSet<PayloadId> = replaced
         .map(|it| it.id)
@@ -184,7 +186,9 @@ pub(crate) fn removal(view: &Store, gone: &[&StoredRelease]) -> Vec<Change> {
         stack: it.head.stack.clone(),
         number: it.head.number,
     });
-    let payloads = unused.into_iter().filter(|id| !is_needed(id));
+    let payloads = unused
+        .into_iter()
+        .filter(|id| !view.payload(id).is_some_and(is_needed));
     releases
         .chain(payloads.map(Change::RemovePayload))
         .collect()
@@ -208,7 +212,7 @@ pub(super) fn check_unused(view: &Store, payload: &Payload) -> Result<()> {
     };
     let mut users = view
         .releases()
-        .filter(|it| is_target(it) && it.uses(&payload.id));
+        .filter(|it| is_target(it) && it.uses(payload));
     match users.find(|it| view.has_released_services(&it.head.stack)) {
         None => Ok(()),
         Some(StoredRelease { head, .. }) => Err(invalid(format!(

@@ -137,8 +137,9 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
 /// True if a global service is still to get its task on some node. A release judges it before the next plan.
 fn lacks_a_node(view: &Store, service: &Service) -> bool {
     let has_come = |task: &&Arc<Task>| {
-        task.desired.wants_run()
-            || (Cause::of(task) == Cause::Task && is_current(view, service, task))
+        let is_over = Cause::of(task) == Cause::Task
+            || service.spec.task.restart.condition == RestartCondition::None;
+        task.desired.wants_run() || (is_over && is_current(view, service, task))
     };
     let tasks = view.tasks_of_service(&service.id).filter(has_come);
     let reached: BTreeSet<_> = tasks.filter_map(|task| task.node).collect();
@@ -148,7 +149,8 @@ fn lacks_a_node(view: &Store, service: &Service) -> bool {
     others.any(|node| takes_tasks(node) && constraints.iter().all(|it| it.matches(node)))
 }
 
-/// True if a slot's task has exited by itself after it had been judged, and the restart policy gives it no successor.
+/// True if a slot's task has failed, or has exited after its monitoring, and the restart policy gives it no
+/// successor.
 pub(crate) fn has_stopped(view: &Store, service: &Service) -> bool {
     let spec = &service.spec;
     if spec.mode.is_job() || is_stopped(&spec.annotations.labels) || view.is_asleep(service) {
@@ -164,12 +166,19 @@ pub(crate) fn has_stopped(view: &Store, service: &Service) -> bool {
         }
     }
 
-    let judged_at = |task: &Task| Some(task.running_at?.after(monitor(service)));
+    let was_judged = |task: &Task| {
+        (task.running_at).is_some_and(|at| task.ended_at >= Some(at.after(monitor(service))))
+    };
+    let can_return = |task: &Task| {
+        let node = task.node.and_then(|id| view.node(&id));
+        node.is_some_and(|node| takes_tasks(node))
+    };
     newest.values().any(|task| {
         task.desired == DesiredState::Shutdown
             && Cause::of(task) == Cause::Task
             && is_current(view, service, task)
-            && judged_at(task).is_some_and(|at| task.ended_at >= Some(at))
+            && (task.status.state != TaskState::Complete || was_judged(task))
+            && (!spec.mode.is_global() || can_return(task))
     })
 }
 

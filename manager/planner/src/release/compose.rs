@@ -6,7 +6,7 @@ use crate::{Store, kept, volumes};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::automation::{Automation, Condition, STACK};
 use wsw_api::feature::Feature;
-use wsw_api::gateway::labels::payloads;
+use wsw_api::gateway::labels::{payloads, versions};
 use wsw_api::labels::{COMPOSE, ROUTE_VERSIONS};
 use wsw_api::payload::Payload;
 use wsw_api::service_labels::is_compose;
@@ -72,13 +72,17 @@ pub fn stopped_servers(view: &Store, specs: &[&ServiceSpec]) -> BTreeSet<String>
 
 /// Notes which versions of the project's own secrets and configs the routes of a service get. So a new version
 /// takes effect when the release writes the service, and goes back with it.
-pub fn choose_versions(view: &Store, spec: &mut ServiceSpec, is_own: impl Fn(&Payload) -> bool) {
-    let named = payloads(&spec.annotations.labels)
-        .filter_map(|(kind, name)| view.newest_of_label(spec, kind, name));
-    let ids: BTreeSet<String> = named
-        .filter(|it| is_own(it))
-        .map(|it| it.id.to_string())
-        .collect();
+pub fn choose_versions(view: &Store, spec: &mut ServiceSpec, is_given: impl Fn(&Payload) -> bool) {
+    let own = &spec.annotations.labels;
+    let chosen = payloads(own).filter_map(|(kind, name)| {
+        let newest = view.newest_of_label(spec, kind, name)?;
+        let mut earlier = versions(own).filter_map(|id| view.payload(&id));
+        let kept = earlier.find(|it| (it.kind, &it.family) == (kind, &newest.family));
+        is_given(newest)
+            .then_some(newest.id)
+            .or(kept.map(|it| it.id))
+    });
+    let ids: BTreeSet<String> = chosen.map(|id| id.to_string()).collect();
 
     let labels = &mut spec.annotations.labels;
     labels.remove(ROUTE_VERSIONS);

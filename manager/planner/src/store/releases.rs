@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::access::stack_of;
 use wsw_api::gateway::labels::versions;
-use wsw_api::id::PayloadId;
 use wsw_api::object::Service;
+use wsw_api::payload::Payload;
 use wsw_api::release::{Part, Release, State, Step};
 use wsw_api::spec::ServiceSpec;
 
@@ -28,11 +28,13 @@ impl StoredRelease {
         })
     }
 
-    /// True if one of its specs refers to the secret or config.
-    pub fn uses(&self, payload: &PayloadId) -> bool {
+    /// True if one of its specs refers to the secret or config. Anybody can write the label with versions, so it
+    /// counts only for those of the stack.
+    pub fn uses(&self, payload: &Payload) -> bool {
+        let is_own = stack_of(&payload.spec.annotations.labels) == Some(self.head.stack.as_str());
         self.specs().any(|spec| {
-            (spec.task.container.payloads.iter()).any(|reference| reference.id == *payload)
-                || versions(&spec.annotations.labels).any(|id| id == *payload)
+            (spec.task.container.payloads.iter()).any(|reference| reference.id == payload.id)
+                || (is_own && versions(&spec.annotations.labels).any(|id| id == payload.id))
         })
     }
 }

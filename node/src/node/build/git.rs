@@ -20,7 +20,7 @@ use tokio::process::{Child, Command};
 use wsw_api::credential::Bound;
 use wsw_builder::Error;
 use wsw_builder::files;
-use wsw_builder::git::{Repository, is_commit, object_format};
+use wsw_builder::git::{Repository, is_commit, is_sha256};
 use wsw_shim_common::search_path;
 
 const PROGRAM: &str = "git";
@@ -278,7 +278,9 @@ pub(crate) async fn commit(git: Git<'_>, order: Order) -> Result<String, Error> 
         name => name,
     };
     // A forge has a reference for each merge request, and sends them all unless it is asked for less.
-    if reference != "HEAD" {
+    let is_elsewhere = (reference.strip_prefix("refs/"))
+        .is_some_and(|it| !it.starts_with("heads/") && !it.starts_with("tags/"));
+    if reference != "HEAD" && !is_elsewhere {
         let listed = list(git, reference, &["--heads", "--tags"]).await?;
         if let Some(commit) = find_commit(&listed, reference, order) {
             return Ok(commit);
@@ -356,8 +358,9 @@ pub(crate) async fn check_out(
 
 async fn load(git: Git<'_>, commit: &str, directory: &Path) -> Result<(), Error> {
     let url = git.repository.url.as_str();
-    let format = format!("--object-format={}", object_format(commit));
-    run(git, directory, &["init", "--quiet", "--template=", &format]).await?;
+    let mut init = vec!["init", "--quiet", "--template="];
+    init.extend(is_sha256(commit).then_some("--object-format=sha256"));
+    run(git, directory, &init).await?;
     // Addresses of submodules may be relative to this one.
     run(git, directory, &["config", "remote.origin.url", url]).await?;
     let one = [

@@ -56,12 +56,9 @@ pub fn is_commit(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// Returns git's name for the hash function that has made the id of a commit.
-pub fn object_format(commit: &str) -> &'static str {
-    match commit.len() {
-        SHA256_DIGITS => "sha256",
-        _ => "sha1",
-    }
+/// Returns true for a commit of a repository whose ids are made by SHA-256.
+pub const fn is_sha256(commit: &str) -> bool {
+    commit.len() == SHA256_DIGITS
 }
 
 impl Login {

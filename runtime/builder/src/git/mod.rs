@@ -11,7 +11,7 @@
 mod address;
 mod source;
 
-pub use address::{Login, Repository, is_commit, object_format};
+pub use address::{Login, Repository, is_commit, is_sha256};
 pub use source::private_key;
 
 use crate::{Client, Error, files};

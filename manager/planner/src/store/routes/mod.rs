@@ -110,7 +110,11 @@ impl Routes {
         if name == CONFIG {
             return self.outdate_all();
         }
-        (self.stale).extend(self.readers.get(Input::Name(name.to_owned())));
+        // A route may have the earlier version `NAME.v1` of what it names.
+        let newest = name.rsplit_once(".v").map(|(newest, _)| newest);
+        for name in [name].into_iter().chain(newest) {
+            (self.stale).extend(self.readers.get(Input::Name(name.to_owned())));
+        }
     }
 
     pub(super) fn outdate_all(&mut self) {

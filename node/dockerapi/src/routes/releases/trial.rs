@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::gateway::traefik;
-use wsw_api::payload::{Payload, PayloadKind, PayloadSpec};
+use wsw_api::payload::{Payload, PayloadKind, PayloadSpec, VERSION_OF};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::{NetworkSwap, Part, State, Step};
 use wsw_api::spec::ServiceSpec;
@@ -93,7 +93,8 @@ impl Trial {
         trial.check_grants(call, &mut copy, &wanted).await?;
         for service in view.services_of(&call.name) {
             let is_kept = request.kept().iter().any(|name| name == service.name());
-            let spec = is_kept.then(|| ServiceSpec::clone(&service.spec));
+            let spec =
+                is_kept.then(|| trial.with_versions(&copy, ServiceSpec::clone(&service.spec)));
             wanted
                 .entry(service.name().to_owned())
                 .or_insert((spec, None));
@@ -284,8 +285,13 @@ impl Trial {
     ) -> Result<(), ApiError> {
         let name = spec.annotations.name.clone();
         let has_content = |it: &Arc<Payload>| {
+            let labels = it.spec.annotations.labels.iter();
             (&it.spec.data, it.spec.templated) == (&spec.data, spec.templated)
-                && it.spec.annotations.labels == spec.annotations.labels
+                && (labels.filter(|(label, _)| *label != VERSION_OF)).eq((spec
+                    .annotations
+                    .labels
+                    .iter())
+                .filter(|(label, _)| *label != VERSION_OF))
         };
         let same = |store: &Store| {
             let is_same = |it: &&Arc<Payload>| {
@@ -360,9 +366,14 @@ impl Trial {
         spec.task.host_network = has_host;
         hidden_passwords::of_service(&mut spec.task, copy.service_by_name(&spec.annotations.name))?;
         service_networks::add_known_specs(copy, &mut spec.task);
-        let is_own = |it: &Payload| self.payloads.contains_key(&(it.kind, it.name().to_owned()));
-        release::choose_versions(copy, &mut spec, is_own);
-        Ok(spec)
+        Ok(self.with_versions(copy, spec))
+    }
+
+    /// Gives the routes of a service the secrets and configs of this release.
+    fn with_versions(&self, copy: &Store, mut spec: ServiceSpec) -> ServiceSpec {
+        let is_given = |it: &Payload| self.payloads.contains_key(&(it.kind, it.name().to_owned()));
+        release::choose_versions(copy, &mut spec, is_given);
+        spec
     }
 
     fn add_service(
