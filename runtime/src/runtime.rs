@@ -553,6 +553,7 @@ impl Executor for Runtime {
 
     async fn forget(&self, task: TaskId, with_own: bool) {
         self.paths.forget(task);
+        self.volumes.kept.end(task);
         let volumes = self.volumes.clone();
         // Most tasks have none.
         if !volumes.has_any(task) {
@@ -582,6 +583,7 @@ impl Executor for Runtime {
 
     fn note_adopted(&self, task: TaskRequest) {
         let own = kept_paths::written(&task.spec.container, &task.service_labels);
+        (own.iter()).for_each(|path| self.volumes.kept.begin(task.task, path));
         let all = Vec::from_iter(own.into_iter().map(|path| (task.service, path)));
         let recorded = self.volumes.kept.clone().expect(all);
         tokio::spawn(async move {

@@ -86,6 +86,7 @@ impl NodePaths {
         }
         self.0.kept.check(task.service, path)?;
         let opened = open()?;
+        self.0.kept.begin(task.task, path);
         self.0.kept.note(task.service, path).map(|()| opened)
     }
 

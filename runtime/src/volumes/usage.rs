@@ -167,6 +167,7 @@ impl Volumes {
 
     /// Reports the unmounts of an exited task. Its volumes stay in use until the task is removed.
     pub(crate) fn end(&self, task: TaskId) {
+        self.kept.end(task);
         let mut state = self.lock();
         for (name, mounts) in state.users.end(task) {
             (0..mounts).for_each(|_| self.report(&state, &name, Change::Unmounted { task }));

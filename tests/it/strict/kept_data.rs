@@ -6,6 +6,7 @@ use crate::harness::{
     Node, Prerequisite::Program, Workload, for_each_kind, require, run, until_value,
 };
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -13,6 +14,7 @@ for_each_kind!(
     stopped_service_keeps_its_anonymous_volume,
     path_that_had_data_is_not_made_again,
     renamed_project_gets_no_second_writer,
+    writes_of_an_adopted_task_are_missed_in_a_new_clone,
 );
 
 fn node_with(kind: Kind) -> (Node, Workload) {
@@ -288,4 +290,31 @@ fn snapshot_from_a_clock_that_was_ahead_is_not_the_last_one() {
         listed.lines().count() == 2 && listed.ends_with(&made),
         "{listed}"
     );
+}
+
+fn writes_of_an_adopted_task_are_missed_in_a_new_clone(kind: Kind) {
+    let (mut node, _) = node_with(kind);
+    let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
+    let seed = || {
+        let file = project.write("app.db", "seed");
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+        file
+    };
+    let file = seed();
+    project.deploy(&node).ok();
+    node.kill();
+    node.restart();
+    node.wait_running("app_db", 1);
+    fs::write(file, "rows ".repeat(100)).unwrap();
+    node.line("service stop app_db").ok();
+    let record = || fs::read_to_string(node.data_root().join("paths.json")).unwrap();
+    until_value("the last count", record, |it| it.contains(r#""bytes":500"#));
+
+    let aside = tempfile::tempdir().unwrap();
+    let old = aside.path().join("old");
+    fs::rename(project.path(), &old).unwrap();
+    project.write("compose.yaml", fs::read(old.join("compose.yaml")).unwrap());
+    seed();
+    let refusal = project.deploy(&node).failed();
+    assert!(refusal.contains("a new clone"), "{refusal}");
 }

@@ -235,6 +235,10 @@ impl Executor for ServiceExecutor {
     fn note_grants(&self, task: TaskRequest) {
         self.0.executor.note_grants(task);
     }
+
+    fn note_adopted(&self, task: TaskRequest) {
+        self.0.executor.note_adopted(task);
+    }
     fn expose_paths(&self, paths: &[String]) {
         self.0.executor.expose_paths(paths);
     }

@@ -10,17 +10,17 @@ mod record;
 pub(crate) use record::{GIT_PLACEHOLDERS, RESTORING, beside, marker};
 
 use parking_lot::Mutex;
-use record::{Kept, identity};
-use std::collections::BTreeSet;
+use record::{Kept, Look, identity};
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use wsw_api::ServiceId;
 use wsw_api::labels::Labels;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
 use wsw_api::volume::data::{self, Data};
+use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 
 const RECORD: &str = "paths.json";
@@ -36,8 +36,8 @@ pub(crate) struct KeptPaths {
     file: PathBuf,
     /// What the file has, oldest first; none until it was read.
     records: Mutex<Option<Arc<[Kept]>>>,
-    /// The paths that tasks have had since the daemon started.
-    used: Mutex<BTreeSet<PathBuf>>,
+    /// The paths of the tasks that have not exited.
+    used: Mutex<BTreeMap<TaskId, BTreeSet<PathBuf>>>,
 }
 
 /// Returns the paths that a service writes to, unless it calls them a cache.
@@ -82,20 +82,36 @@ impl KeptPaths {
             loop {
                 tokio::time::sleep(COUNT_INTERVAL).await;
                 let Some(this) = this.upgrade() else { return };
-                if this.used.lock().is_empty() {
-                    continue;
-                }
-                if let Ok(Err(error)) = files::blocking(move || this.count()).await {
-                    tracing::debug!(%error, "cannot record the size of a path");
+                let used: BTreeSet<_> = this.used.lock().values().flatten().cloned().collect();
+                if !used.is_empty() {
+                    let _ = files::blocking(move || this.count(&used, Look::Passing)).await;
                 }
             }
         }
     }
 
-    fn count(&self) -> Result<()> {
-        let (all, used) = (self.records()?, self.used.lock().clone());
-        let own = all.iter().filter(|it| used.contains(&it.path));
-        self.add(own.filter_map(Kept::with_news).collect())
+    /// Begins to watch a path of a task. It does not block.
+    pub(crate) fn begin(&self, task: TaskId, path: &Path) {
+        (self.used.lock().entry(task).or_default()).insert(path.to_owned());
+    }
+
+    /// Notes what an exited task has left in its paths. It does not block.
+    pub(crate) fn end(self: &Arc<Self>, task: TaskId) {
+        let paths = self.used.lock().remove(&task);
+        if let Some(paths) = paths {
+            let this = self.clone();
+            tokio::task::spawn_blocking(move || this.count(&paths, Look::Last));
+        }
+    }
+
+    fn count(&self, paths: &BTreeSet<PathBuf>, look: Look) {
+        let recorded = self.records().and_then(|all| {
+            let own = all.iter().filter(|it| paths.contains(&it.path));
+            self.add(own.filter_map(|it| it.with_news(look)).collect())
+        });
+        if let Err(error) = recorded {
+            tracing::debug!(%error, "cannot record the size of a path");
+        }
     }
 
     /// Returns the reason why a path lacks the files that services have had in it.
@@ -134,9 +150,7 @@ impl KeptPaths {
     /// Records a path that a task is about to get.
     pub(crate) fn note(&self, service: ServiceId, path: &Path) -> Result<()> {
         let (all, mut new) = (self.records()?, Kept::new(service, path));
-        let own = new.identity;
-        let same = all.iter().filter(|it| it.identity == own);
-        same.for_each(|earlier| new.inherit(earlier));
+        all.iter().for_each(|earlier| new.inherit(earlier));
         self.add(vec![new])
     }
 
@@ -161,7 +175,6 @@ impl KeptPaths {
     }
 
     fn add(&self, new: Vec<Kept>) -> Result<()> {
-        (self.used.lock()).extend(new.iter().map(|it| it.path.clone()));
         let mut records = self.records.lock();
         let known = self.load(&mut records)?;
         if new.iter().all(|it| known.contains(it)) {
@@ -197,6 +210,7 @@ mod tests {
             fs::write(project.join(name), "seed").unwrap();
             make_untouched(&project.join(name));
         }
+        make_untouched(&project.join("db/uploads"));
         make_untouched(&project.join("db"));
         project
     }
@@ -213,7 +227,7 @@ mod tests {
         fs::write(&paths[1], "seed, rows").unwrap();
         // A second task finds it as large as its copy will be.
         kept.note(service, &paths[1]).unwrap();
-        kept.count().unwrap();
+        kept.count(&paths.clone().into(), Look::Last);
 
         let moved = top.path().join("moved");
         fs::rename(&project, &moved).unwrap();
@@ -221,7 +235,7 @@ mod tests {
         kept.note(service, &moved.join("db")).unwrap();
         assert!(kept.loss(&paths[0]).unwrap().contains("was moved to"));
         clone(top.path());
-        kept.count().unwrap();
+        kept.count(&paths.clone().into(), Look::Last);
         let knows_births = project.metadata().unwrap().created().is_ok();
         assert_eq!(waits(), [true, true, false]);
 
@@ -235,10 +249,60 @@ mod tests {
 
         clone(top.path());
         set_modified(&paths[0], SystemTime::UNIX_EPOCH);
-        assert_eq!(waits()[0], !knows_births);
+        assert!(waits()[0]);
         set_modified(&paths[0], SystemTime::now() + Duration::from_secs(2));
         assert_eq!(waits()[0], !knows_births);
         kept.accept(&paths[1]).unwrap();
         assert!(!waits()[1]);
+    }
+
+    /// Puts a copy with the same times in the place of the project.
+    fn copy_into_place(top: &Path) {
+        let (project, earlier) = (top.join("shop"), tempfile::tempdir_in(top).unwrap().keep());
+        fs::rename(&project, &earlier).unwrap();
+        let mut copy = std::process::Command::new("cp");
+        assert!(
+            copy.arg("-a")
+                .args([&earlier, &project])
+                .status()
+                .unwrap()
+                .success()
+        );
+    }
+
+    #[test]
+    fn only_a_copy_of_the_data_takes_its_place() {
+        let (top, service) = (tempfile::tempdir().unwrap(), ServiceId::default());
+        let (kept, project) = (KeptPaths::new(top.path()), clone(top.path()));
+        if project.metadata().unwrap().created().is_err() {
+            return;
+        }
+        let paths = ["db", "app.db"].map(|it| project.join(it));
+        let waits = || paths.each_ref().map(|it| kept.check(service, it).is_err());
+        let start = || (paths.iter()).for_each(|it| kept.note(service, it).unwrap());
+        let age = || (paths.iter()).for_each(|it| set_modified(it, SystemTime::UNIX_EPOCH));
+        let write = |content: &str| {
+            for file in ["db/uploads/rows", "app.db"] {
+                fs::write(project.join(file), content).unwrap();
+                make_untouched(&project.join(file));
+            }
+        };
+        start();
+        write(&"row ".repeat(100));
+        age();
+        kept.count(&paths.clone().into(), Look::Last);
+
+        copy_into_place(top.path());
+        assert_eq!(waits(), [false; 2]);
+        start();
+
+        // The seed has grown, and has as many files as the data.
+        clone(top.path());
+        write("seed 2");
+        paths.iter().for_each(|it| make_untouched(it));
+        assert_eq!(waits(), [true; 2]);
+        age();
+        copy_into_place(top.path());
+        assert_eq!(waits(), [true; 2]);
     }
 }

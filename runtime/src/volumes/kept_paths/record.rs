@@ -14,8 +14,8 @@ pub(crate) const RESTORING: &str = ".wsw-restoring";
 /// Files by which Git keeps a directory that has no data, and the levels of directories in which they are sought.
 pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 const PLACEHOLDER_DEPTH: usize = 3;
-/// Entries of a directory that are looked at.
-const MAX_COUNTED: u64 = 256;
+/// Entries below a directory that are looked at. A larger one counts as written.
+const MAX_COUNTED: u64 = 1_024;
 /// Time in which Git writes the files of one directory.
 const CHECKOUT_TIME: Duration = Duration::from_secs(1);
 
@@ -35,18 +35,24 @@ pub(super) struct Kept {
     /// That of its directory, which a new clone of the project replaces too.
     #[serde(default)]
     parent: Option<Identity>,
-    /// What it had when a task last got it.
+    /// What it was last seen to have.
     #[serde(default)]
     content: Content,
-    /// Most entries that it was seen to have since.
-    #[serde(default)]
-    entries: u64,
     /// Its size before any task had it.
     #[serde(default)]
     first_bytes: u64,
     /// Tells data from settings.
     #[serde(default)]
     is_written: bool,
+}
+
+/// Occasion on which a path is counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Look {
+    /// A task runs. Only a large change is worth a write to the disk.
+    Passing,
+    /// Its task has exited.
+    Last,
 }
 
 /// Returns the directory that makes the tasks of a path wait for a restore. That of a single file is beside it.
@@ -62,7 +68,7 @@ pub(crate) fn beside(file: &Path) -> PathBuf {
     file.with_file_name(format!("{RESTORING}-{}", name.display()))
 }
 
-/// Summary of a file, or of the first entries of a directory and its upper subdirectories.
+/// Summary of a file, or of the uppermost entries below a directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Content {
     entries: u64,
@@ -75,14 +81,14 @@ impl Content {
     fn of(path: &Path) -> Self {
         let mut sum = Self::default();
         sum.add(path.metadata().ok());
-        let mut directories = VecDeque::from([(path.to_owned(), PLACEHOLDER_DEPTH)]);
-        while let Some((directory, depth)) = directories.pop_front() {
+        let mut directories = VecDeque::from([path.to_owned()]);
+        while let Some(directory) = directories.pop_front() {
             for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
                 if sum.entries == MAX_COUNTED {
                     return sum;
                 }
-                if depth > 0 && entry.file_type().is_ok_and(|it| it.is_dir()) {
-                    directories.push_back((entry.path(), depth - 1));
+                if entry.file_type().is_ok_and(|it| it.is_dir()) {
+                    directories.push_back(entry.path());
                 }
                 sum.entries += 1;
                 sum.add(entry.metadata().ok());
@@ -161,15 +167,21 @@ impl Kept {
             identity: identity(path),
             parent: path.parent().and_then(identity),
             content,
-            entries: content.entries,
             first_bytes: content.bytes,
-            is_written: false,
+            is_written: content.entries == MAX_COUNTED,
         }
     }
 
-    /// Takes over what an earlier record of the same file or directory knows.
+    /// Takes over what an earlier record knows, if it is of the same file or directory, or of its original.
     pub(super) fn inherit(&mut self, earlier: &Self) {
-        self.is_written |= earlier.is_written || earlier.content != self.content;
+        if earlier.identity == self.identity {
+            self.is_written |= earlier.is_written || earlier.content != self.content;
+        } else if earlier.path == self.path && earlier.is_written && earlier.is_copied(self.content)
+        {
+            self.is_written = true;
+        } else {
+            return;
+        }
         self.first_bytes = self.first_bytes.min(earlier.first_bytes);
     }
 
@@ -177,18 +189,16 @@ impl Kept {
         self.service == service && self.path == path
     }
 
-    /// Returns the next record, if tasks have written more than this one says.
-    pub(super) fn with_news(&self) -> Option<Self> {
-        if self.is_written && self.entries == MAX_COUNTED {
-            return None;
-        }
-        let now = Content::of(&self.path);
-        let next = Self {
-            entries: self.entries.max(now.entries),
-            is_written: self.is_written || now != self.content,
+    /// Returns the next record, if tasks have written what this one should say.
+    pub(super) fn with_news(&self, look: Look) -> Option<Self> {
+        let (last, now) = (self.content, Content::of(&self.path));
+        let is_large = last.bytes.min(now.bytes) < last.bytes.max(now.bytes) / 2;
+        let is_news = now != last && (!self.is_written || is_large || look == Look::Last);
+        (is_news && self.identity == identity(&self.path)).then(|| Self {
+            content: now,
+            is_written: true,
             ..self.clone()
-        };
-        (next != *self && self.identity == identity(&self.path)).then_some(next)
+        })
     }
 
     /// Returns the mount point of its disk, if that is bare.
@@ -204,20 +214,29 @@ impl Kept {
         self.path.try_exists().is_ok_and(|exists| !exists)
     }
 
+    /// True if what is in its place now is evidently a copy of it. Whatever else has only the seed of a repository.
+    fn is_copied(&self, now: Content) -> bool {
+        let last = self.content;
+        let is_as_large = (now.bytes, now.entries) == (last.bytes, last.entries);
+        // A task may have gone on writing after the last look.
+        let is_later = now.bytes > self.first_bytes && now.bytes >= last.bytes / 2;
+        (is_as_large && now.bytes != self.first_bytes)
+            || (is_faithful_copy(&self.path) && (now == last || is_later))
+    }
+
     /// True if something else is in its place, without what tasks have written.
     fn is_new_clone(&self) -> bool {
         if self.identity.is_none() || self.identity == identity(&self.path) || self.is_gone() {
             return false;
         }
-        let is_project_new = self.parent != self.path.parent().and_then(identity);
         let now = Content::of(&self.path);
-        let lacks_data = (self.is_written && now.bytes <= self.first_bytes)
-            || (1..self.entries).contains(&now.entries);
-        let is_seed = has_only_placeholders(&self.path, PLACEHOLDER_DEPTH)
-            || (is_project_new && lacks_data && !is_faithful_copy(&self.path));
+        let is_project_new = self.parent != self.path.parent().and_then(identity);
+        let had_data = self.is_written || now.entries < self.content.entries;
+        let is_seed =
+            has_only_placeholders(&self.path, PLACEHOLDER_DEPTH) || (is_project_new && had_data);
         // An empty directory is a person's wish to begin anew.
         let is_empty = self.path.is_dir() && now.entries == 0;
-        is_seed && !is_empty && is_untouched(&self.path)
+        is_seed && !is_empty && !self.is_copied(now) && is_untouched(&self.path)
     }
 
     /// Returns the reason why the files are not there. `all` are the records of the node.
@@ -240,7 +259,7 @@ impl Kept {
         }
         if self.is_new_clone() {
             return Some(format!(
-                "a new clone of the project has replaced it; stop the service and put its files back, or run `touch {}` to start on what is there",
+                "a new clone of the project, or another copy, has replaced it; stop the service and put its files back, or run `touch {}` to start on what is there",
                 self.path.display()
             ));
         }
