@@ -167,11 +167,8 @@ impl Tasks {
 
     fn resume(&mut self, entry: &TaskEntry, known: &TaskStatus, adopted: AdoptedTask) {
         let template = self.set.template(&entry.task);
-        let has_paths = |it: &Template| {
-            let mut mounts = it.spec.container.mounts.iter();
-            mounts.any(|it| it.kind == wsw_api::spec::MountKind::Bind && !it.read_only)
-        };
-        if let Some(template) = template.filter(|it| has_paths(it))
+        let writes = |it: &Template| it.spec.container.mounts.iter().any(|it| !it.read_only);
+        if let Some(template) = template.filter(|it| writes(it))
             && matches!(adopted.state, AdoptedState::Running(_))
         {
             (self.executor).note_adopted(self.request(&entry.task, template));

@@ -10,7 +10,7 @@ mod record;
 pub(crate) use record::{GIT_PLACEHOLDERS, RESTORING, beside, marker};
 
 use parking_lot::Mutex;
-use record::{Kept, Look, identity};
+use record::{Content, Kept, Look, identity};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -79,6 +79,14 @@ impl KeptPaths {
     pub(crate) fn watch(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
         let this = Arc::downgrade(self);
         async move {
+            // Tasks may have written and exited while no daemon ran.
+            if let Some(this) = this.upgrade() {
+                tokio::task::spawn_blocking(move || {
+                    let all = this.records().unwrap_or_default();
+                    let paths = all.iter().map(|it| it.path.clone()).collect();
+                    this.count(&paths, Look::Passing);
+                });
+            }
             loop {
                 tokio::time::sleep(COUNT_INTERVAL).await;
                 let Some(this) = this.upgrade() else { return };
@@ -97,8 +105,10 @@ impl KeptPaths {
 
     /// Notes what an exited task has left in its paths. It does not block.
     pub(crate) fn end(self: &Arc<Self>, task: TaskId) {
-        let paths = self.used.lock().remove(&task);
-        if let Some(paths) = paths {
+        let mut used = self.used.lock();
+        let mut paths = used.remove(&task).unwrap_or_default();
+        paths.retain(|path| !used.values().any(|other| other.contains(path)));
+        if !paths.is_empty() {
             let this = self.clone();
             tokio::task::spawn_blocking(move || this.count(&paths, Look::Last));
         }
@@ -106,8 +116,20 @@ impl KeptPaths {
 
     fn count(&self, paths: &BTreeSet<PathBuf>, look: Look) {
         let recorded = self.records().and_then(|all| {
-            let own = all.iter().filter(|it| paths.contains(&it.path));
-            self.add(own.filter_map(|it| it.with_news(look)).collect())
+            let (mut seen, mut news) = (BTreeMap::new(), Vec::new());
+            for old in all.iter().filter(|it| paths.contains(&it.path)) {
+                if old.identity.is_some() && old.identity == identity(&old.path) {
+                    let now = seen
+                        .entry(&old.path)
+                        .or_insert_with(|| Content::of(&old.path));
+                    news.extend(old.with_news(*now, look).map(|new| (old, new)));
+                }
+            }
+            // A record that has changed meanwhile knows better.
+            self.add_with(|known| {
+                let current = news.into_iter().filter(|(old, _)| known.contains(old));
+                current.map(|(_, new)| new).collect()
+            })
         });
         if let Err(error) = recorded {
             tracing::debug!(%error, "cannot record the size of a path");
@@ -158,7 +180,7 @@ impl KeptPaths {
     pub(crate) fn accept(&self, path: &Path) -> Result<()> {
         let all = self.records()?;
         let own = all.iter().filter(|it| it.path == path);
-        self.add(own.map(|it| Kept::new(it.service, path)).collect())
+        self.add(own.map(Kept::restored).collect())
     }
 
     /// Records the paths of services that have run without a record: on another machine, or under version 0.4.0.
@@ -175,8 +197,14 @@ impl KeptPaths {
     }
 
     fn add(&self, new: Vec<Kept>) -> Result<()> {
+        self.add_with(|_| new)
+    }
+
+    /// Adds the records that `choose` returns for the current ones.
+    fn add_with(&self, choose: impl FnOnce(&[Kept]) -> Vec<Kept>) -> Result<()> {
         let mut records = self.records.lock();
         let known = self.load(&mut records)?;
+        let new = choose(&known);
         if new.iter().all(|it| known.contains(it)) {
             return Ok(());
         }
@@ -236,7 +264,6 @@ mod tests {
         assert!(kept.loss(&paths[0]).unwrap().contains("was moved to"));
         clone(top.path());
         kept.count(&paths.clone().into(), Look::Last);
-        let knows_births = project.metadata().unwrap().created().is_ok();
         assert_eq!(waits(), [true, true, false]);
 
         fs::copy(
@@ -251,9 +278,11 @@ mod tests {
         set_modified(&paths[0], SystemTime::UNIX_EPOCH);
         assert!(waits()[0]);
         set_modified(&paths[0], SystemTime::now() + Duration::from_secs(2));
-        assert_eq!(waits()[0], !knows_births);
+        assert!(!waits()[0]);
         kept.accept(&paths[1]).unwrap();
         assert!(!waits()[1]);
+        clone(top.path());
+        assert!(waits()[1], "what a restore has put there is data");
     }
 
     /// Puts a copy with the same times in the place of the project.
@@ -295,10 +324,17 @@ mod tests {
         copy_into_place(top.path());
         assert_eq!(waits(), [false; 2]);
         start();
+        kept.count(&paths.clone().into(), Look::Last);
+
+        // A checkout puts the seed back.
+        fs::write(project.join("new"), "seed").unwrap();
+        make_untouched(&project.join("new"));
+        fs::rename(project.join("new"), &paths[1]).unwrap();
+        assert_eq!(waits(), [false, true]);
 
         // The seed has grown, and has as many files as the data.
         clone(top.path());
-        write("seed 2");
+        write(&"seed".repeat(90));
         paths.iter().for_each(|it| make_untouched(it));
         assert_eq!(waits(), [true; 2]);
         age();

@@ -44,6 +44,9 @@ pub(super) struct Kept {
     /// Tells data from settings.
     #[serde(default)]
     is_written: bool,
+    /// No task has had it since `content` was seen.
+    #[serde(default)]
+    is_final: bool,
 }
 
 /// Occasion on which a path is counted.
@@ -51,7 +54,7 @@ pub(super) struct Kept {
 pub(super) enum Look {
     /// A task runs. Only a large change is worth a write to the disk.
     Passing,
-    /// Its task has exited.
+    /// Its last task has exited.
     Last,
 }
 
@@ -70,7 +73,7 @@ pub(crate) fn beside(file: &Path) -> PathBuf {
 
 /// Summary of a file, or of the uppermost entries below a directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Content {
+pub(super) struct Content {
     entries: u64,
     /// Of regular files.
     bytes: u64,
@@ -78,7 +81,7 @@ struct Content {
 }
 
 impl Content {
-    fn of(path: &Path) -> Self {
+    pub(super) fn of(path: &Path) -> Self {
         let mut sum = Self::default();
         sum.add(path.metadata().ok());
         let mut directories = VecDeque::from([path.to_owned()]);
@@ -105,14 +108,17 @@ impl Content {
     }
 }
 
-/// True unless somebody has changed a path or its files since it was made.
-fn is_untouched(path: &Path) -> bool {
-    let times = path
-        .metadata()
-        .and_then(|it| Ok((it.modified()?, it.created()?)));
-    times.ok().is_none_or(|(own, born)| {
-        Content::of(path).modified.map_or(own, |it| it.max(own)) < born + CHECKOUT_TIME
-    })
+/// True if a path was changed well after it and its entries were made, as by `touch` and by no checkout.
+fn is_touched(path: &Path) -> bool {
+    let entries = fs::read_dir(path).into_iter().flatten().flatten();
+    let births = (entries.map(|it| it.metadata()).chain([path.metadata()]))
+        .filter_map(|status| status.ok()?.created().ok());
+    // Some file systems keep no times of birth.
+    let made = births
+        .max()
+        .or_else(|| path.parent()?.metadata().ok()?.modified().ok());
+    let modified = path.metadata().and_then(|it| it.modified()).ok();
+    (modified.zip(made)).is_some_and(|(modified, made)| modified >= made + CHECKOUT_TIME)
 }
 
 /// True for a copy that has kept the times of its original, as `cp -a` makes one and Git does not.
@@ -169,15 +175,24 @@ impl Kept {
             content,
             first_bytes: content.bytes,
             is_written: content.entries == MAX_COUNTED,
+            is_final: false,
         }
     }
 
-    /// Takes over what an earlier record knows, if it is of the same file or directory, or of its original.
+    /// Returns the record of the data that a restore has put in its place.
+    pub(super) fn restored(&self) -> Self {
+        Self {
+            is_written: true,
+            first_bytes: self.first_bytes,
+            ..Self::new(self.service, &self.path)
+        }
+    }
+
+    /// Takes over what an earlier record knows, if it is of the same file or directory, or of data in its place.
     pub(super) fn inherit(&mut self, earlier: &Self) {
         if earlier.identity == self.identity {
             self.is_written |= earlier.is_written || earlier.content != self.content;
-        } else if earlier.path == self.path && earlier.is_written && earlier.is_copied(self.content)
-        {
+        } else if earlier.path == self.path && earlier.is_written {
             self.is_written = true;
         } else {
             return;
@@ -190,13 +205,17 @@ impl Kept {
     }
 
     /// Returns the next record, if tasks have written what this one should say.
-    pub(super) fn with_news(&self, look: Look) -> Option<Self> {
-        let (last, now) = (self.content, Content::of(&self.path));
+    pub(super) fn with_news(&self, now: Content, look: Look) -> Option<Self> {
+        let (last, is_final) = (self.content, look == Look::Last);
         let is_large = last.bytes.min(now.bytes) < last.bytes.max(now.bytes) / 2;
-        let is_news = now != last && (!self.is_written || is_large || look == Look::Last);
-        (is_news && self.identity == identity(&self.path)).then(|| Self {
+        let is_news = match now == last {
+            true => self.is_written && is_final && !self.is_final,
+            false => !self.is_written || is_large || is_final || self.is_final,
+        };
+        is_news.then(|| Self {
             content: now,
             is_written: true,
+            is_final,
             ..self.clone()
         })
     }
@@ -218,8 +237,10 @@ impl Kept {
     fn is_copied(&self, now: Content) -> bool {
         let last = self.content;
         let is_as_large = (now.bytes, now.entries) == (last.bytes, last.entries);
-        // A task may have gone on writing after the last look.
-        let is_later = now.bytes > self.first_bytes && now.bytes >= last.bytes / 2;
+        // A task may have gone on writing after the last look, and a large directory shows only a part.
+        let is_exact = self.is_final && last.entries < MAX_COUNTED;
+        let least = if is_exact { last.bytes } else { last.bytes / 2 };
+        let is_later = now.bytes > self.first_bytes && now.bytes >= least;
         (is_as_large && now.bytes != self.first_bytes)
             || (is_faithful_copy(&self.path) && (now == last || is_later))
     }
@@ -232,11 +253,14 @@ impl Kept {
         let now = Content::of(&self.path);
         let is_project_new = self.parent != self.path.parent().and_then(identity);
         let had_data = self.is_written || now.entries < self.content.entries;
-        let is_seed =
-            has_only_placeholders(&self.path, PLACEHOLDER_DEPTH) || (is_project_new && had_data);
+        // Editors replace a file of settings too, but seldom by one that is so much smaller.
+        let has_shrunk = self.is_written && (1..self.content.bytes / 2).contains(&now.bytes);
+        let is_seed = has_only_placeholders(&self.path, PLACEHOLDER_DEPTH)
+            || (is_project_new && had_data)
+            || has_shrunk;
         // An empty directory is a person's wish to begin anew.
         let is_empty = self.path.is_dir() && now.entries == 0;
-        is_seed && !is_empty && !self.is_copied(now) && is_untouched(&self.path)
+        is_seed && !is_empty && !self.is_copied(now) && !is_touched(&self.path)
     }
 
     /// Returns the reason why the files are not there. `all` are the records of the node.
