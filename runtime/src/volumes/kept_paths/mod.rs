@@ -118,7 +118,7 @@ impl KeptPaths {
         let recorded = self.records().and_then(|all| {
             let (mut seen, mut news) = (BTreeMap::new(), Vec::new());
             for old in all.iter().filter(|it| paths.contains(&it.path)) {
-                if old.identity.is_some() && old.identity == identity(&old.path) {
+                if old.is_worth(look) {
                     let now = seen
                         .entry(&old.path)
                         .or_insert_with(|| Content::of(&old.path));
@@ -223,23 +223,35 @@ impl KeptPaths {
 
 #[cfg(test)]
 mod tests {
-    use super::record::tests::{make_untouched, set_modified};
+    use super::record::tests::set_modified;
     use super::*;
     use std::fs;
     use std::time::SystemTime;
+
+    /// Waits until new files are born later than those before.
+    fn await_next_tick(top: &Path) {
+        let birth = || {
+            tempfile::tempfile_in(top)
+                .unwrap()
+                .metadata()
+                .unwrap()
+                .modified()
+                .unwrap()
+        };
+        let first = birth();
+        while birth() == first {}
+    }
 
     /// Makes the directory of a project, in place of an earlier one.
     fn clone(top: &Path) -> PathBuf {
         let project = top.join("shop");
         let earlier = top.join(format!("old-{}", fs::read_dir(top).unwrap().count()));
         let _ = fs::rename(&project, earlier);
+        await_next_tick(top);
         fs::create_dir_all(project.join("db/uploads")).unwrap();
         for name in ["db/README", "db/uploads/.gitkeep", "app.db", "app.conf"] {
             fs::write(project.join(name), "seed").unwrap();
-            make_untouched(&project.join(name));
         }
-        make_untouched(&project.join("db/uploads"));
-        make_untouched(&project.join("db"));
         project
     }
 
@@ -277,7 +289,10 @@ mod tests {
         clone(top.path());
         set_modified(&paths[0], SystemTime::UNIX_EPOCH);
         assert!(waits()[0]);
-        set_modified(&paths[0], SystemTime::now() + Duration::from_secs(2));
+        fs::remove_file(project.join("db/README")).unwrap();
+        let advice = kept.loss(&paths[0]).unwrap();
+        let (_, command) = advice.split_once("`touch ").unwrap();
+        fs::write(command.split_once('`').unwrap().0, "").unwrap();
         assert!(!waits()[0]);
         kept.accept(&paths[1]).unwrap();
         assert!(!waits()[1]);
@@ -289,6 +304,7 @@ mod tests {
     fn copy_into_place(top: &Path) {
         let (project, earlier) = (top.join("shop"), tempfile::tempdir_in(top).unwrap().keep());
         fs::rename(&project, &earlier).unwrap();
+        await_next_tick(top);
         let mut copy = std::process::Command::new("cp");
         assert!(
             copy.arg("-a")
@@ -313,7 +329,6 @@ mod tests {
         let write = |content: &str| {
             for file in ["db/uploads/rows", "app.db"] {
                 fs::write(project.join(file), content).unwrap();
-                make_untouched(&project.join(file));
             }
         };
         start();
@@ -327,15 +342,14 @@ mod tests {
         kept.count(&paths.clone().into(), Look::Last);
 
         // A checkout puts the seed back.
+        await_next_tick(top.path());
         fs::write(project.join("new"), "seed").unwrap();
-        make_untouched(&project.join("new"));
         fs::rename(project.join("new"), &paths[1]).unwrap();
         assert_eq!(waits(), [false, true]);
 
         // The seed has grown, and has as many files as the data.
         clone(top.path());
-        write(&"seed".repeat(90));
-        paths.iter().for_each(|it| make_untouched(it));
+        write(&"seed".repeat(110));
         assert_eq!(waits(), [true; 2]);
         age();
         copy_into_place(top.path());

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{SystemTime, UNIX_EPOCH};
 use wsw_api::ServiceId;
 
 /// Directory in a path that waits for its files from a backup, and that cannot be replaced as a whole.
@@ -16,8 +16,6 @@ pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep
 const PLACEHOLDER_DEPTH: usize = 3;
 /// Entries below a directory that are looked at. A larger one counts as written.
 const MAX_COUNTED: u64 = 1_024;
-/// Time in which Git writes the files of one directory.
-const CHECKOUT_TIME: Duration = Duration::from_secs(1);
 
 /// Inode and time of birth, which tell a file or directory from another one in its place.
 pub(super) type Identity = (u64, Option<SystemTime>);
@@ -44,9 +42,6 @@ pub(super) struct Kept {
     /// Tells data from settings.
     #[serde(default)]
     is_written: bool,
-    /// No task has had it since `content` was seen.
-    #[serde(default)]
-    is_final: bool,
 }
 
 /// Occasion on which a path is counted.
@@ -86,7 +81,11 @@ impl Content {
         sum.add(path.metadata().ok());
         let mut directories = VecDeque::from([path.to_owned()]);
         while let Some(directory) = directories.pop_front() {
-            for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+            // A copy has another order, and has to show the same part.
+            let mut entries =
+                Vec::from_iter(fs::read_dir(directory).into_iter().flatten().flatten());
+            entries.sort_by_cached_key(fs::DirEntry::file_name);
+            for entry in entries {
                 if sum.entries == MAX_COUNTED {
                     return sum;
                 }
@@ -108,21 +107,17 @@ impl Content {
     }
 }
 
-/// True if a path was changed well after it and its entries were made, as by `touch` and by no checkout.
-fn is_touched(path: &Path) -> bool {
-    let entries = fs::read_dir(path).into_iter().flatten().flatten();
-    let births = (entries.map(|it| it.metadata()).chain([path.metadata()]))
-        .filter_map(|status| status.ok()?.created().ok());
-    // Some file systems keep no times of birth.
-    let made = births
-        .max()
-        .or_else(|| path.parent()?.metadata().ok()?.modified().ok());
-    let modified = path.metadata().and_then(|it| it.modified()).ok();
-    (modified.zip(made)).is_some_and(|(modified, made)| modified >= made + CHECKOUT_TIME)
+/// Returns the file by which a person accepts what is at a path now. Its name fits no later clone.
+fn acceptance(path: &Path) -> PathBuf {
+    let (name, inode) = (
+        path.file_name().unwrap_or_default(),
+        identity(path).unwrap_or_default().0,
+    );
+    path.with_file_name(format!(".wsw-accept-{}-{inode}", name.display()))
 }
 
 /// True for a copy that has kept the times of its original, as `cp -a` makes one and Git does not.
-fn is_faithful_copy(path: &Path) -> bool {
+fn is_older_than_its_birth(path: &Path) -> bool {
     let times = path
         .metadata()
         .and_then(|it| Ok((it.modified()?, it.created()?)));
@@ -175,7 +170,6 @@ impl Kept {
             content,
             first_bytes: content.bytes,
             is_written: content.entries == MAX_COUNTED,
-            is_final: false,
         }
     }
 
@@ -204,18 +198,21 @@ impl Kept {
         self.service == service && self.path == path
     }
 
+    /// True if a look can tell anything. A large directory counts as written, and is too costly for a passing one.
+    pub(super) fn is_worth(&self, look: Look) -> bool {
+        (look == Look::Last || self.content.entries < MAX_COUNTED)
+            && self.identity.is_some()
+            && self.identity == identity(&self.path)
+    }
+
     /// Returns the next record, if tasks have written what this one should say.
     pub(super) fn with_news(&self, now: Content, look: Look) -> Option<Self> {
-        let (last, is_final) = (self.content, look == Look::Last);
+        let last = self.content;
         let is_large = last.bytes.min(now.bytes) < last.bytes.max(now.bytes) / 2;
-        let is_news = match now == last {
-            true => self.is_written && is_final && !self.is_final,
-            false => !self.is_written || is_large || is_final || self.is_final,
-        };
+        let is_news = now != last && (!self.is_written || is_large || look == Look::Last);
         is_news.then(|| Self {
             content: now,
             is_written: true,
-            is_final,
             ..self.clone()
         })
     }
@@ -233,21 +230,23 @@ impl Kept {
         self.path.try_exists().is_ok_and(|exists| !exists)
     }
 
-    /// True if what is in its place now is evidently a copy of it. Whatever else has only the seed of a repository.
+    /// True if what is in its place now is evidently a copy of what was last seen. A size that the seed had too
+    /// proves nothing without the time, of which archives keep the seconds.
     fn is_copied(&self, now: Content) -> bool {
         let last = self.content;
-        let is_as_large = (now.bytes, now.entries) == (last.bytes, last.entries);
-        // A task may have gone on writing after the last look, and a large directory shows only a part.
-        let is_exact = self.is_final && last.entries < MAX_COUNTED;
-        let least = if is_exact { last.bytes } else { last.bytes / 2 };
-        let is_later = now.bytes > self.first_bytes && now.bytes >= least;
-        (is_as_large && now.bytes != self.first_bytes)
-            || (is_faithful_copy(&self.path) && (now == last || is_later))
+        let seconds = |it: Content| Some(it.modified?.duration_since(UNIX_EPOCH).ok()?.as_secs());
+        let is_as_old = seconds(now) == seconds(last) && is_older_than_its_birth(&self.path);
+        (now.bytes, now.entries) == (last.bytes, last.entries)
+            && (now.bytes != self.first_bytes || is_as_old)
     }
 
     /// True if something else is in its place, without what tasks have written.
     fn is_new_clone(&self) -> bool {
-        if self.identity.is_none() || self.identity == identity(&self.path) || self.is_gone() {
+        let Some((old, new)) = self.identity.zip(identity(&self.path)) else {
+            return false;
+        };
+        // FAT has other inodes after each mount.
+        if old == new || (old.1.is_some() && old.1 == new.1) {
             return false;
         }
         let now = Content::of(&self.path);
@@ -260,7 +259,7 @@ impl Kept {
             || has_shrunk;
         // An empty directory is a person's wish to begin anew.
         let is_empty = self.path.is_dir() && now.entries == 0;
-        is_seed && !is_empty && !self.is_copied(now) && !is_touched(&self.path)
+        is_seed && !is_empty && !self.is_copied(now) && !acceptance(&self.path).exists()
     }
 
     /// Returns the reason why the files are not there. `all` are the records of the node.
@@ -284,7 +283,7 @@ impl Kept {
         if self.is_new_clone() {
             return Some(format!(
                 "a new clone of the project, or another copy, has replaced it; stop the service and put its files back, or run `touch {}` to start on what is there",
-                self.path.display()
+                acceptance(&self.path).display()
             ));
         }
         let is_new_place =
@@ -309,12 +308,6 @@ impl Kept {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
-
-    /// However slow the machine is.
-    pub fn make_untouched(path: &Path) {
-        let born = path.metadata().unwrap().created();
-        born.into_iter().for_each(|it| set_modified(path, it));
-    }
 
     pub fn set_modified(path: &Path, time: SystemTime) {
         fs::File::open(path).unwrap().set_modified(time).unwrap();
@@ -344,10 +337,9 @@ pub(super) mod tests {
         let clone = directory.path().join("clone");
         fs::create_dir_all(clone.join("uploads")).unwrap();
         fs::write(clone.join("uploads/.gitkeep"), "").unwrap();
-        make_untouched(&clone);
         let replaced = Kept {
             path: clone,
-            identity: identity(directory.path()),
+            identity: Some((0, None)),
             ..kept.clone()
         };
         assert!(replaced.loss(&[]).unwrap().contains("a new clone"));
