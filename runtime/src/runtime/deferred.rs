@@ -3,6 +3,7 @@
 use super::Runtime;
 use crate::executor::{Controller, Exit, Interactive, ProcessStart, TaskRequest};
 use crate::task_image;
+use crate::volumes::kept_paths;
 use async_trait::async_trait;
 use bytes::Bytes;
 use std::sync::{Arc, OnceLock, Weak};
@@ -37,6 +38,21 @@ impl DeferredController {
             .ok_or_else(|| Error::Refused("the task is not prepared".into()))
     }
 
+    /// Holds the task back if its project has been replaced since it was prepared.
+    async fn confirm_paths(&self) -> Result<()> {
+        let is_concerned =
+            self.request.standalone.is_none() && !self.request.spec.container.mounts.is_empty();
+        let Some(runtime) = self.runtime.upgrade().filter(|_| is_concerned) else {
+            return Ok(());
+        };
+        let request = crate::process_spec::expanded(&self.request)?;
+        let paths = kept_paths::written(&request.spec.container, &request.service_labels);
+        if paths.is_empty() {
+            return Ok(());
+        }
+        (runtime.volumes.kept.clone().confirm(request.service, paths)).await
+    }
+
     async fn choose(&self) -> Result<&Arc<dyn Controller>> {
         let _permit = self.choosing.lock().await;
         if let Some(inner) = self.inner.get() {
@@ -65,7 +81,9 @@ impl Controller for DeferredController {
         self.choose().await?.prepare().await
     }
     async fn start(&self) -> Result<ProcessStart> {
-        self.inner()?.start().await
+        let inner = self.inner()?;
+        Box::pin(self.confirm_paths()).await?;
+        inner.start().await
     }
     fn serve(&self) {
         if let Some(inner) = self.inner.get() {

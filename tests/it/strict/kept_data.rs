@@ -15,6 +15,7 @@ for_each_kind!(
     path_that_had_data_is_not_made_again,
     renamed_project_gets_no_second_writer,
     writes_of_an_adopted_task_are_missed_in_a_new_clone,
+    prepared_task_does_not_start_in_a_new_clone,
 );
 
 fn node_with(kind: Kind) -> (Node, Workload) {
@@ -292,15 +293,16 @@ fn snapshot_from_a_clock_that_was_ahead_is_not_the_last_one() {
     );
 }
 
+fn write_seed(project: &Project) -> PathBuf {
+    let file = project.write("app.db", "seed");
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
+    file
+}
+
 fn writes_of_an_adopted_task_are_missed_in_a_new_clone(kind: Kind) {
     let (mut node, _) = node_with(kind);
     let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
-    let seed = || {
-        let file = project.write("app.db", "seed");
-        fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).unwrap();
-        file
-    };
-    let file = seed();
+    let file = write_seed(&project);
     project.deploy(&node).ok();
     node.kill();
     node.restart();
@@ -314,7 +316,26 @@ fn writes_of_an_adopted_task_are_missed_in_a_new_clone(kind: Kind) {
     let old = aside.path().join("old");
     fs::rename(project.path(), &old).unwrap();
     project.write("compose.yaml", fs::read(old.join("compose.yaml")).unwrap());
-    seed();
+    write_seed(&project);
     let refusal = project.deploy(&node).failed();
     assert!(refusal.contains("a new clone"), "{refusal}");
+}
+
+fn prepared_task_does_not_start_in_a_new_clone(kind: Kind) {
+    let (node, _) = node_with(kind);
+    let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
+    let file = write_seed(&project);
+    project.deploy(&node).ok();
+    let content = || fs::read_to_string(&file).unwrap();
+    until_value("the start", content, |it| it == "seedx");
+
+    // The successor is prepared at once, and starts after the delay.
+    node.line("service update --restart-delay 15s app_db").ok();
+    node.line("kill app_db.1").ok();
+    node.wait_task("app_db", "ready");
+    let aside = tempfile::tempdir().unwrap();
+    fs::rename(project.path(), aside.path().join("old")).unwrap();
+    write_seed(&project);
+    node.wait_reason("app_db", "a new clone");
+    assert_eq!(content(), "seed");
 }

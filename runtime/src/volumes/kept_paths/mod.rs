@@ -176,6 +176,21 @@ impl KeptPaths {
         self.add(vec![new])
     }
 
+    /// Checks and records the paths of a prepared task again, since it may have waited long for its start.
+    pub(crate) async fn confirm(
+        self: Arc<Self>,
+        service: ServiceId,
+        paths: Vec<PathBuf>,
+    ) -> Result<()> {
+        files::blocking(move || {
+            paths.iter().try_for_each(|path| {
+                self.check(service, path)?;
+                self.note(service, path)
+            })
+        })
+        .await?
+    }
+
     /// Accepts what a restore has put at a path.
     pub(crate) fn accept(&self, path: &Path) -> Result<()> {
         let all = self.records()?;
@@ -291,8 +306,7 @@ mod tests {
         assert!(waits()[0]);
         fs::remove_file(project.join("db/README")).unwrap();
         let advice = kept.loss(&paths[0]).unwrap();
-        let (_, command) = advice.split_once("`touch ").unwrap();
-        fs::write(command.split_once('`').unwrap().0, "").unwrap();
+        fs::write(advice.split_once("the empty file ").unwrap().1, "").unwrap();
         assert!(!waits()[0]);
         kept.accept(&paths[1]).unwrap();
         assert!(!waits()[1]);
@@ -313,6 +327,23 @@ mod tests {
                 .unwrap()
                 .success()
         );
+    }
+
+    #[test]
+    fn data_stays_data_at_another_path() {
+        let (top, service) = (tempfile::tempdir().unwrap(), ServiceId::default());
+        let (kept, disk) = (KeptPaths::new(top.path()), top.path().join("disk"));
+        let old = clone(top.path()).join("app.db");
+        kept.note(service, &old).unwrap();
+        fs::write(&old, "rows!").unwrap();
+        kept.count(&[old.clone()].into(), Look::Last);
+
+        fs::create_dir(&disk).unwrap();
+        let new = clone(&disk).join("app.db");
+        fs::copy(old, &new).unwrap();
+        kept.note(service, &new).unwrap();
+        clone(&disk);
+        assert!(kept.check(service, &new).is_err());
     }
 
     #[test]

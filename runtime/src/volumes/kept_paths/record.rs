@@ -186,12 +186,20 @@ impl Kept {
     pub(super) fn inherit(&mut self, earlier: &Self) {
         if earlier.identity == self.identity {
             self.is_written |= earlier.is_written || earlier.content != self.content;
-        } else if earlier.path == self.path && earlier.is_written {
+        } else if earlier.is_written && (earlier.path == self.path || self.is_moved(earlier)) {
             self.is_written = true;
         } else {
             return;
         }
         self.first_bytes = self.first_bytes.min(earlier.first_bytes);
+    }
+
+    /// True if it has what an earlier path had, as after a move of the project to another disk.
+    fn is_moved(&self, earlier: &Self) -> bool {
+        let size = |it: &Self| (it.content.bytes, it.content.entries);
+        self.path.file_name() == earlier.path.file_name()
+            && size(self) == size(earlier)
+            && (self.service == earlier.service || self.content.bytes != earlier.first_bytes)
     }
 
     pub(super) fn is_of(&self, service: ServiceId, path: &Path) -> bool {
@@ -282,7 +290,7 @@ impl Kept {
         }
         if self.is_new_clone() {
             return Some(format!(
-                "a new clone of the project, or another copy, has replaced it; stop the service and put its files back, or run `touch {}` to start on what is there",
+                "a new clone of the project, or another copy, has replaced it; stop the service and put its files back, or, to start on what is there, create the empty file {}",
                 acceptance(&self.path).display()
             ));
         }
