@@ -433,6 +433,10 @@ impl Operator {
         until("the application to run again", || {
             self.gather_nodes();
             self.claim_volumes(&refusal);
+            // As under Compose, a network that the project has dropped keeps its subnet.
+            if refusal.contains("Pool overlaps") {
+                self.type_on(0, "network prune -f", PATIENCE);
+            }
             let deployed = self.deploy(self.file, PATIENCE);
             let totals = || self.clients.each_ref().map(Writes::total);
             let before = totals();
