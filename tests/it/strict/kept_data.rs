@@ -338,4 +338,9 @@ fn prepared_task_does_not_start_in_a_new_clone(kind: Kind) {
     write_seed(&project);
     node.wait_reason("app_db", "a new clone");
     assert_eq!(content(), "seed");
+
+    fs::copy(aside.path().join("old/app.db"), &file).unwrap();
+    let copied = fs::metadata(aside.path().join("old/app.db")).unwrap().len();
+    let size = || fs::metadata(&file).unwrap().len();
+    until_value("a write to the new file", size, |it| *it > copied);
 }

@@ -7,7 +7,7 @@
 
 mod record;
 
-pub(crate) use record::{GIT_PLACEHOLDERS, RESTORING, beside, marker};
+pub(crate) use record::{GIT_PLACEHOLDERS, Identity, RESTORING, beside, marker};
 
 use parking_lot::Mutex;
 use record::{Content, Kept, Look, identity};
@@ -45,6 +45,11 @@ pub(crate) fn written(container: &ContainerSpec, labels: &Labels) -> Vec<PathBuf
     let uses = data::uses(container, labels).into_iter();
     let kept = uses.filter(|it| it.writes && !it.is_per_node && matches!(it.data, Data::Path(_)));
     kept.map(|it| it.data.name().into()).collect()
+}
+
+/// Returns what tells each path from another one in its place.
+pub(crate) async fn identities(paths: Vec<PathBuf>) -> Result<Vec<Option<Identity>>> {
+    files::blocking(move || Ok(paths.iter().map(|it| identity(it)).collect())).await?
 }
 
 fn read(file: &Path) -> Result<Vec<Kept>> {

@@ -18,7 +18,7 @@ const PLACEHOLDER_DEPTH: usize = 3;
 const MAX_COUNTED: u64 = 1_024;
 
 /// Inode and time of birth, which tell a file or directory from another one in its place.
-pub(super) type Identity = (u64, Option<SystemTime>);
+pub(crate) type Identity = (u64, Option<SystemTime>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Kept {
