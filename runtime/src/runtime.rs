@@ -6,19 +6,21 @@
 
 mod deferred;
 mod labelled;
+mod task_paths;
 mod volumes_from;
 
 use crate::ContainerFiles;
 use crate::Overlay;
 use crate::config::{Config, IsConfined};
-use crate::executor::{AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
+use crate::executor::{AdoptedState, AdoptedTask, Capabilities, Controller, Executor, TaskRequest};
 use crate::mounts::NodePaths;
 use crate::oci::Containers;
 use crate::payloads::Payloads;
 use crate::standalone::check_wasm;
 use crate::stores::{GatewayHome, Stores};
 use crate::task_image;
-use crate::volumes::{Volumes, kept_paths};
+use crate::volumes::Volumes;
+use crate::volumes::kept_paths::{self, Writer};
 use crate::wasm::Wasm;
 use async_trait::async_trait;
 use deferred::DeferredController;
@@ -211,7 +213,8 @@ impl Runtime {
     ) -> Result<()> {
         let all = services.iter().flat_map(|(id, spec)| {
             let own = kept_paths::written(&spec.task.container, &spec.annotations.labels);
-            own.into_iter().map(|path| (*id, path))
+            let writer = Writer::new(*id, &spec.annotations.labels);
+            own.into_iter().map(move |path| (writer.clone(), path))
         });
         self.volumes.kept.clone().expect(all.collect()).await
     }
@@ -570,7 +573,13 @@ impl Executor for Runtime {
             Ok(containers) => containers.adopt(exited).await,
             Err(_) => Vec::new(),
         };
-        all.extend(self.wasm.adopt(exited).await);
+        for guest in self.wasm.adopt(exited).await {
+            // It is prepared again, since the paths that it has opened may have been replaced.
+            let waits = guest.state == AdoptedState::Created && guest.owner != Owner::Standalone;
+            if !waits || guest.controller.remove(false).await.is_err() {
+                all.push(guest);
+            }
+        }
         for (service, digest) in self.images_of_services(&all) {
             self.images.pin_running(service, &digest).await;
         }
@@ -584,7 +593,8 @@ impl Executor for Runtime {
     fn note_adopted(&self, task: TaskRequest) {
         let own = kept_paths::written(&task.spec.container, &task.service_labels);
         (own.iter()).for_each(|path| self.volumes.kept.begin(task.task, path));
-        let all = Vec::from_iter(own.into_iter().map(|path| (task.service, path)));
+        let writer = Writer::new(task.service, &task.service_labels);
+        let all = Vec::from_iter(own.into_iter().map(|path| (writer.clone(), path)));
         let recorded = self.volumes.kept.clone().expect(all);
         tokio::spawn(async move {
             if let Err(error) = recorded.await {

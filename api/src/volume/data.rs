@@ -154,6 +154,8 @@ pub struct Found {
     pub other_names: Vec<String>,
     /// Why a path lacks the files that services have had in it.
     pub loss: Option<String>,
+    /// Services have written to the path.
+    pub is_known: bool,
 }
 
 #[cfg(test)]

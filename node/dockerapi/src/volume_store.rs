@@ -4,6 +4,7 @@
 
 use crate::buildkit::RawStream;
 use async_trait::async_trait;
+use std::path::PathBuf;
 use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
 use wsw_api::time::Nanos;
@@ -22,6 +23,10 @@ pub trait VolumeStore: Send + Sync + 'static {
     /// Returns what the node remembers of the services that have written to a path.
     async fn past_of(&self, _path: &str) -> wsw_api::volume::data::Found {
         Default::default()
+    }
+    /// Returns the paths in which a stack has data that its next paths lack.
+    async fn paths_left_by(&self, _stack: &str, _next: Vec<PathBuf>) -> Vec<String> {
+        Vec::new()
     }
     /// Returns one volume.
     fn volume(&self, name: &str) -> Option<Volume>;

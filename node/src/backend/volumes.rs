@@ -31,6 +31,12 @@ impl VolumeStore for DaemonBackend {
         found.await.unwrap_or_default()
     }
 
+    async fn paths_left_by(&self, stack: &str, next: Vec<std::path::PathBuf>) -> Vec<String> {
+        let (volumes, stack) = (self.node.runtime.volumes().clone(), stack.to_owned());
+        let left = wsw_archive::files::blocking(move || volumes.paths_left_by(&stack, &next));
+        left.await.unwrap_or_default()
+    }
+
     fn volume(&self, name: &str) -> Option<Volume> {
         self.node.runtime.volumes().get(name)
     }

@@ -7,7 +7,7 @@
 //! outlasts its task and its grant. A path whose meaning a user can change is mounted by its descriptor.
 
 use crate::executor::TaskRequest;
-use crate::volumes::kept_paths::{self, KeptPaths};
+use crate::volumes::kept_paths::{self, KeptPaths, Writer};
 use crate::volumes::{Kind, Volumes};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -87,7 +87,8 @@ impl NodePaths {
         self.0.kept.check(task.service, path)?;
         let opened = open()?;
         self.0.kept.begin(task.task, path);
-        self.0.kept.note(task.service, path).map(|()| opened)
+        let writer = Writer::new(task.service, &task.service_labels);
+        self.0.kept.note(writer, path).map(|()| opened)
     }
 
     /// Notes that the stack of a task has grants. Returns false if that was known.

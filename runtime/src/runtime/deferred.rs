@@ -1,12 +1,11 @@
 //! Controller that passes each call on to that of a container or a Wasm task.
 
 use super::Runtime;
+use super::task_paths::TaskPaths;
 use crate::executor::{Controller, Exit, Interactive, ProcessStart, TaskRequest};
 use crate::task_image;
-use crate::volumes::kept_paths;
 use async_trait::async_trait;
 use bytes::Bytes;
-use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -21,9 +20,7 @@ pub(super) struct DeferredController {
     request: TaskRequest,
     inner: OnceLock<Arc<dyn Controller>>,
     choosing: tokio::sync::Mutex<()>,
-    is_guest: OnceLock<bool>,
-    /// What a guest's writable paths were when it was prepared. It keeps those open, wherever they are moved.
-    opened: OnceLock<Vec<Option<kept_paths::Identity>>>,
+    paths: OnceLock<Box<TaskPaths>>,
 }
 
 impl DeferredController {
@@ -33,8 +30,7 @@ impl DeferredController {
             request,
             inner: OnceLock::new(),
             choosing: tokio::sync::Mutex::default(),
-            is_guest: OnceLock::new(),
-            opened: OnceLock::new(),
+            paths: OnceLock::new(),
         }
     }
 
@@ -42,47 +38,6 @@ impl DeferredController {
         self.inner
             .get()
             .ok_or_else(|| Error::Refused("the task is not prepared".into()))
-    }
-
-    /// Returns the paths of the node in which the task keeps data.
-    fn written_paths(&self) -> Result<Vec<PathBuf>> {
-        if self.request.standalone.is_some() || self.request.spec.container.mounts.is_empty() {
-            return Ok(Vec::new());
-        }
-        let request = crate::process_spec::expanded(&self.request)?;
-        Ok(kept_paths::written(
-            &request.spec.container,
-            &request.service_labels,
-        ))
-    }
-
-    async fn note_opened(&self) -> Result<()> {
-        let paths = self.written_paths()?;
-        if self.is_guest.get() == Some(&true) && !paths.is_empty() {
-            let _ = self.opened.set(kept_paths::identities(paths).await?);
-        }
-        Ok(())
-    }
-
-    /// Holds the task back if its project has been replaced since it was prepared. A guest fails instead, so that
-    /// its successor opens the new paths.
-    async fn confirm_paths(&self) -> Result<()> {
-        let paths = self.written_paths()?;
-        let Some(runtime) = self.runtime.upgrade().filter(|_| !paths.is_empty()) else {
-            return Ok(());
-        };
-        if let Some(opened) = self.opened.get()
-            && *opened != kept_paths::identities(paths.clone()).await?
-        {
-            let why = "a mounted path was replaced while the task waited for its start";
-            return Err(Error::Refused(why.into()));
-        }
-        (runtime
-            .volumes
-            .kept
-            .clone()
-            .confirm(self.request.service, paths))
-        .await
     }
 
     async fn choose(&self) -> Result<&Arc<dyn Controller>> {
@@ -103,7 +58,9 @@ impl DeferredController {
             let url_file = runtime.payloads.keep_log_url(&request).await?;
             shipper.add(&request, &image, url_file).await?;
         }
-        self.is_guest.get_or_init(|| !image.is_linux());
+        if let Some(paths) = TaskPaths::of(&runtime.volumes.kept, &request, !image.is_linux()) {
+            self.paths.get_or_init(|| paths);
+        }
         Ok(self.inner.get_or_init(|| chosen))
     }
 }
@@ -112,11 +69,16 @@ impl DeferredController {
 impl Controller for DeferredController {
     async fn prepare(&self) -> Result<()> {
         self.choose().await?.prepare().await?;
-        Box::pin(self.note_opened()).await
+        match self.paths.get() {
+            Some(paths) => Box::pin(paths.note_prepared()).await,
+            None => Ok(()),
+        }
     }
     async fn start(&self) -> Result<ProcessStart> {
         let inner = self.inner()?;
-        Box::pin(self.confirm_paths()).await?;
+        if let Some(paths) = self.paths.get() {
+            Box::pin(paths.confirm()).await?;
+        }
         inner.start().await
     }
     fn serve(&self) {

@@ -137,12 +137,20 @@ impl Volumes {
 
     /// Returns what this node remembers of the services that have written to a path. Blocking.
     pub fn past_of(&self, path: &Path) -> Found {
-        let others = self.kept.names_of(path).into_iter().filter(|it| it != path);
+        let names = self.kept.names_of(path);
+        let others = names.iter().filter(|it| *it != path);
         Found {
+            is_known: !names.is_empty(),
             other_names: others.map(|it| it.display().to_string()).collect(),
             loss: self.kept.loss(path),
             ..Found::default()
         }
+    }
+
+    /// Returns the paths in which a stack has data that its next paths lack. Blocking.
+    pub fn paths_left_by(&self, stack: &str, next: &[PathBuf]) -> Vec<String> {
+        let left = self.kept.left_by(stack, next);
+        left.iter().map(|it| it.display().to_string()).collect()
     }
 
     /// Fails if a path lacks the files that its services have had.

@@ -16,6 +16,7 @@ for_each_kind!(
     renamed_project_gets_no_second_writer,
     writes_of_an_adopted_task_are_missed_in_a_new_clone,
     prepared_task_does_not_start_in_a_new_clone,
+    removed_stack_does_not_begin_anew_in_another_directory,
 );
 
 fn node_with(kind: Kind) -> (Node, Workload) {
@@ -321,8 +322,39 @@ fn writes_of_an_adopted_task_are_missed_in_a_new_clone(kind: Kind) {
     assert!(refusal.contains("a new clone"), "{refusal}");
 }
 
-fn prepared_task_does_not_start_in_a_new_clone(kind: Kind) {
+fn removed_stack_does_not_begin_anew_in_another_directory(kind: Kind) {
     let (node, _) = node_with(kind);
+    let [first, second] = [(); 2].map(|()| {
+        let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
+        (write_seed(&project), project)
+    });
+    first.1.deploy(&node).ok();
+    let content = |file: &Path| fs::read_to_string(file).unwrap();
+    until_value("the start", || content(&first.0), |it| it == "seedx");
+    node.line("stack rm --detach=false app").ok();
+    let record = || content(&node.data_root().join("paths.json"));
+    until_value("the last look", record, |it| {
+        it.contains(r#""is_open":false"#)
+    });
+
+    let refusal = second.1.deploy(&node).failed();
+    assert!(refusal.contains("app.db stays unused"), "{refusal}");
+    fs::copy(&first.0, &second.0).unwrap();
+    second.1.deploy(&node).ok();
+    until_value("the next start", || content(&second.0), |it| it == "seedxx");
+}
+
+fn prepared_task_does_not_start_in_a_new_clone(kind: Kind) {
+    replace_project_under_prepared_task(kind, false);
+}
+
+#[test]
+fn prepared_guest_that_a_new_daemon_finds_does_not_start_in_a_new_clone() {
+    replace_project_under_prepared_task(Kind::Wasm, true);
+}
+
+fn replace_project_under_prepared_task(kind: Kind, restarts_daemon: bool) {
+    let (mut node, _) = node_with(kind);
     let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
     let file = write_seed(&project);
     project.deploy(&node).ok();
@@ -333,6 +365,10 @@ fn prepared_task_does_not_start_in_a_new_clone(kind: Kind) {
     node.line("service update --restart-delay 15s app_db").ok();
     node.line("kill app_db.1").ok();
     node.wait_task("app_db", "ready");
+    if restarts_daemon {
+        node.kill();
+        node.restart();
+    }
     let aside = tempfile::tempdir().unwrap();
     fs::rename(project.path(), aside.path().join("old")).unwrap();
     write_seed(&project);

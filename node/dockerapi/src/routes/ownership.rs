@@ -103,7 +103,9 @@ async fn unused(call: &Call, whole: &Store, stack: &str, mut names: Vec<Name>) -
         .nodes()
         .map(|node| node.id)
         .filter(|id| !whole.is_down(id));
-    let (answers, _) = data::ask(call, whole, (asked, nodes.collect())).await;
+    let answers = data::ask(call, whole, "", (asked, nodes.collect()))
+        .await
+        .answers;
     let reports = answers.values().filter_map(|answer| match answer {
         Answer::Has(found) => Some(found),
         Answer::TooOld => None,

@@ -1,21 +1,31 @@
 //! The paths of this node in which services have had their data.
 //!
-//! Invariant: a task of such a service does not start while its path is gone, or is the bare mount point of a disk.
-//! Nor does it start while the path has its [`marker`], or after a new clone of its project has replaced it.
-//! An empty directory that a person has made is taken as it is. So is one whose files were deleted, because a task may
-//! have done that.
+//! Invariant: a task of such a service does not start while its path is gone, is the bare mount point of a disk, has
+//! its [`marker`], or lacks the files of its last `listing`. A record of a path that lacks them is changed only by
+//! a restore or a person.
 
+mod listing;
 mod record;
+#[cfg(test)]
+mod tests;
+mod tree;
+mod writes;
 
-pub(crate) use record::{GIT_PLACEHOLDERS, Identity, RESTORING, beside, marker};
+pub(crate) use listing::GIT_PLACEHOLDERS;
+pub(crate) use record::{RESTORING, Writer, beside, marker};
+pub(crate) use tree::Identity;
 
+use listing::Listing;
 use parking_lot::Mutex;
-use record::{Content, Kept, Look, identity};
+use record::{Kept, acceptance};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tree::{Tree, identity};
+use writes::Writes;
+use wsw_api::access::stack_of;
 use wsw_api::labels::Labels;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
@@ -25,10 +35,22 @@ use wsw_archive::files;
 
 const RECORD: &str = "paths.json";
 /// Pause between two looks at the paths of tasks.
-const COUNT_INTERVAL: Duration = Duration::from_secs(10);
+const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// Looks of which one is thorough.
+const THOROUGH_EVERY: u64 = 30;
+/// Entries of a path with data beyond which it gets no passing look.
+const MAX_PASSING_ENTRIES: usize = 1_024;
 /// Paths on record. Beyond that the oldest go, which belong to removed services on any but a huge node.
-const MAX_PATHS: usize = 10_000;
-const MAX_BYTES: u64 = 64 << 20;
+const MAX_PATHS: usize = 2_000;
+const MAX_BYTES: u64 = 256 << 20;
+
+/// Occasion on which a path is listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Look {
+    /// A task runs. Only the first data and a large change are worth a write to the disk.
+    Passing,
+    Thorough,
+}
 
 /// See the module's documentation. All calls that are not `async` block.
 #[derive(Debug)]
@@ -38,6 +60,14 @@ pub(crate) struct KeptPaths {
     records: Mutex<Option<Arc<[Kept]>>>,
     /// The paths of the tasks that have not exited.
     used: Mutex<BTreeMap<TaskId, BTreeSet<PathBuf>>>,
+    writes: Mutex<Writes>,
+}
+
+impl Writer {
+    pub(crate) fn new(service: ServiceId, labels: &Labels) -> Self {
+        let stack = stack_of(labels).map(str::to_owned);
+        Self { service, stack }
+    }
 }
 
 /// Returns the paths that a service writes to, unless it calls them a cache.
@@ -66,6 +96,7 @@ impl KeptPaths {
             file: data_root.join(RECORD),
             records: Mutex::default(),
             used: Mutex::default(),
+            writes: Mutex::default(),
         })
     }
 
@@ -80,26 +111,41 @@ impl KeptPaths {
         }
     }
 
+    fn is_quiet(&self, path: &Path) -> bool {
+        self.writes.lock().is_quiet(path)
+    }
+
+    fn is_used(&self, path: &Path) -> bool {
+        self.used.lock().values().any(|paths| paths.contains(path))
+    }
+
     /// Notes what tasks write to their paths, for as long as this exists.
     pub(crate) fn watch(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
         let this = Arc::downgrade(self);
         async move {
-            // Tasks may have written and exited while no daemon ran.
-            if let Some(this) = this.upgrade() {
-                tokio::task::spawn_blocking(move || {
-                    let all = this.records().unwrap_or_default();
-                    let paths = all.iter().map(|it| it.path.clone()).collect();
-                    this.count(&paths, Look::Passing);
-                });
-            }
-            loop {
-                tokio::time::sleep(COUNT_INTERVAL).await;
+            for round in 0_u64.. {
                 let Some(this) = this.upgrade() else { return };
-                let used: BTreeSet<_> = this.used.lock().values().flatten().cloned().collect();
-                if !used.is_empty() {
-                    let _ = files::blocking(move || this.count(&used, Look::Passing)).await;
+                let look = match round % THOROUGH_EVERY {
+                    0 => Look::Thorough,
+                    _ => Look::Passing,
+                };
+                // Tasks may have written and exited while no daemon ran.
+                if round < 2 || !this.used.lock().is_empty() {
+                    let _ = files::blocking(move || this.look_at_open(look, round > 0)).await;
                 }
+                tokio::time::sleep(LOOK_INTERVAL).await;
             }
+        }
+    }
+
+    /// `knows_tasks` is false while the daemon may still adopt some.
+    fn look_at_open(&self, look: Look, knows_tasks: bool) {
+        let all = self.records().unwrap_or_default();
+        let open = all.iter().filter(|it| it.is_open).map(|it| it.path.clone());
+        let mut paths: BTreeSet<_> = open.collect();
+        paths.extend(self.used.lock().values().flatten().cloned());
+        for path in paths {
+            self.look(&path, look, !knows_tasks || self.is_used(&path));
         }
     }
 
@@ -110,42 +156,111 @@ impl KeptPaths {
 
     /// Notes what an exited task has left in its paths. It does not block.
     pub(crate) fn end(self: &Arc<Self>, task: TaskId) {
-        let mut used = self.used.lock();
-        let mut paths = used.remove(&task).unwrap_or_default();
-        paths.retain(|path| !used.values().any(|other| other.contains(path)));
-        if !paths.is_empty() {
+        let paths = self.used.lock().remove(&task).unwrap_or_default();
+        for path in paths {
             let this = self.clone();
-            tokio::task::spawn_blocking(move || this.count(&paths, Look::Last));
+            tokio::task::spawn_blocking(move || {
+                this.look(&path, Look::Thorough, this.is_used(&path));
+            });
         }
     }
 
-    fn count(&self, paths: &BTreeSet<PathBuf>, look: Look) {
+    /// Lists a path again for all of its records. `stays_open` says that tasks go on writing.
+    fn look(&self, path: &Path, look: Look, stays_open: bool) {
         let recorded = self.records().and_then(|all| {
-            let (mut seen, mut news) = (BTreeMap::new(), Vec::new());
-            for old in all.iter().filter(|it| paths.contains(&it.path)) {
-                if old.is_worth(look) {
-                    let now = seen
-                        .entry(&old.path)
-                        .or_insert_with(|| Content::of(&old.path));
-                    news.extend(old.with_news(*now, look).map(|new| (old, new)));
+            let (now, is_quiet) = (Tree::at(path), self.is_quiet(path));
+            let own = all.iter().filter(|it| it.path == path);
+            let next = |old| Some((old, self.next(old, &now, look, (is_quiet, stays_open))?));
+            let news = Vec::from_iter(own.filter_map(next));
+
+            self.change(|all| {
+                // A record that has changed meanwhile knows better, and a task may have begun.
+                for (old, new) in news {
+                    if let Some(known) = all.iter_mut().find(|it| *it == old)
+                        && (new.is_open || !new.is_in_place() || !self.is_used(path))
+                    {
+                        *known = new;
+                    }
                 }
-            }
-            // A record that has changed meanwhile knows better.
-            self.add_with(|known| {
-                let current = news.into_iter().filter(|(old, _)| known.contains(old));
-                current.map(|(_, new)| new).collect()
             })
         });
         if let Err(error) = recorded {
-            tracing::debug!(%error, "cannot record the size of a path");
+            self.writes.lock().forget(path);
+            tracing::debug!(%error, "cannot record the files of a path");
         }
+    }
+
+    /// Returns the record after a look, if that is worth one.
+    fn next(
+        &self,
+        old: &Kept,
+        now: &Tree,
+        look: Look,
+        (is_quiet, stays_open): (bool, bool),
+    ) -> Option<Kept> {
+        if !old.is_in_place() {
+            // What is known of the last writes has to outlast this daemon.
+            let is_open = old.is_open && !is_quiet;
+            return Some(Kept {
+                is_open,
+                ..old.clone()
+            });
+        }
+
+        let last = &old.listing;
+        let has_changed_much = || {
+            let sizes = now.scan().files.values().map(|it| it.bytes);
+            let bytes = sizes.fold(0, u64::saturating_add);
+            bytes.min(last.bytes) < bytes.max(last.bytes) / 2
+        };
+        let is_worth = match look {
+            _ if old.is_open != stays_open => true,
+            Look::Thorough => true,
+            Look::Passing if !last.is_written() => !is_quiet || last.entries <= MAX_PASSING_ENTRIES,
+            Look::Passing => last.entries <= MAX_PASSING_ENTRIES && has_changed_much(),
+        };
+        if !is_worth || old.harm(now, is_quiet).is_some() {
+            return None;
+        }
+
+        let listing = self.list(&old.path, last, old.is_open || stays_open, stays_open);
+        Some(Kept {
+            listing,
+            is_open: stays_open,
+            ..old.clone()
+        })
+    }
+
+    /// Lists a path after it is watched, so that no write falls between the two.
+    fn list(&self, path: &Path, last: &Listing, by_tasks: bool, stays_open: bool) -> Listing {
+        if !stays_open {
+            return last.next(&Tree::at(path), by_tasks);
+        }
+        let before = Tree::at(path);
+        self.writes.lock().watch(path, &before.scan().directories);
+        last.next(&Tree::at(path), by_tasks)
+    }
+
+    /// Returns the reason why the path of a record lacks its files, unless a person has accepted that.
+    fn loss_of(&self, record: &Kept, all: &[Kept]) -> Option<String> {
+        let path = &record.path;
+        let loss = record.loss(all, self.is_quiet(path))?;
+        let acceptance = acceptance(path);
+        if !acceptance.exists() || marker(path).exists() || !path.exists() {
+            return Some(loss);
+        }
+        if let Err(error) = self.begin_anew(path, |listing| listing) {
+            return Some(error.to_string());
+        }
+        // If it stays, it accepts the next loss within this very directory too.
+        let _ = std::fs::remove_file(acceptance);
+        None
     }
 
     /// Returns the reason why a path lacks the files that services have had in it.
     pub(crate) fn loss(&self, path: &Path) -> Option<String> {
-        let all = self.records();
-        match all {
-            Ok(all) => all.iter().rfind(|it| it.path == path)?.loss(&all),
+        match self.records() {
+            Ok(all) => self.loss_of(all.iter().rfind(|it| it.path == path)?, &all),
             Err(error) => Some(error.to_string()),
         }
     }
@@ -158,6 +273,24 @@ impl KeptPaths {
         same.map(|it| it.path.clone()).collect()
     }
 
+    /// Returns the paths with data of a stack that are not among its next ones, and are copied to none of them.
+    pub(crate) fn left_by(&self, stack: &str, next: &[PathBuf]) -> BTreeSet<PathBuf> {
+        let all = self.records().unwrap_or_default();
+        let is_left = |it: &&Kept| {
+            let has_its_files = |other: &PathBuf| {
+                it.path.starts_with(other)
+                    || it.identity == identity(other)
+                    || it.listing.is_copied_to(&Tree::at(other))
+            };
+            it.writer.stack.as_deref() == Some(stack)
+                && it.listing.is_written()
+                && it.is_in_place()
+                && !next.iter().any(has_its_files)
+        };
+        let left = all.iter().filter(is_left);
+        left.map(|it| it.path.clone()).collect()
+    }
+
     /// Holds a task back whose service has had files in this path.
     pub(crate) fn check(&self, service: ServiceId, path: &Path) -> Result<()> {
         let all = self.records()?;
@@ -165,7 +298,7 @@ impl KeptPaths {
         // A service that was removed and created again has another ID. It may begin anew, but not beneath a disk.
         let earlier = || all.iter().rfind(|it| it.path == path);
         let known = own.or_else(|| earlier().filter(|it| it.unmounted().is_some()));
-        match known.and_then(|it| it.loss(&all)) {
+        match known.and_then(|it| self.loss_of(it, &all)) {
             Some(why) => Err(Error::Waiting(format!(
                 "the service has had its data in {}, but {why}",
                 path.display()
@@ -174,23 +307,48 @@ impl KeptPaths {
         }
     }
 
-    /// Records a path that a task is about to get.
-    pub(crate) fn note(&self, service: ServiceId, path: &Path) -> Result<()> {
-        let (all, mut new) = (self.records()?, Kept::new(service, path));
-        all.iter().for_each(|earlier| new.inherit(earlier));
-        self.add(vec![new])
+    /// Records a path that has passed its [check](Self::check), and that a task is about to get.
+    pub(crate) fn note(&self, writer: Writer, path: &Path) -> Result<()> {
+        let (all, now, is_quiet) = (self.records()?, Tree::at(path), self.is_quiet(path));
+        let is_whole = |it: &&Kept| it.path == path && it.harm(&now, is_quiet).is_none();
+        let is_moved = |it: &&Kept| {
+            it.path != path && (it.identity == identity(path) || it.listing.is_copied_to(&now))
+        };
+        let whole = Vec::from_iter(all.iter().filter(is_whole));
+        let earlier = whole.last().copied().or_else(|| all.iter().rfind(is_moved));
+
+        let by_tasks = earlier.is_some_and(|it| it.is_open && it.identity == identity(path));
+        let last = earlier.map(|it| it.listing.clone()).unwrap_or_default();
+        let new = Kept {
+            is_open: true,
+            ..Kept::new(writer, path, self.list(path, &last, by_tasks, true))
+        };
+        self.change(|all| {
+            // The other services of the path get the same files.
+            for other in all.iter_mut().filter(|it| whole.contains(&&**it)) {
+                let writer = other.writer.clone();
+                *other = Kept {
+                    writer,
+                    ..new.clone()
+                };
+            }
+            if !all.contains(&new) {
+                all.retain(|it| !it.is_of(new.writer.service, path));
+                all.push(new);
+            }
+        })
     }
 
     /// Checks and records the paths of a prepared task again, since it may have waited long for its start.
     pub(crate) async fn confirm(
         self: Arc<Self>,
-        service: ServiceId,
+        writer: Writer,
         paths: Vec<PathBuf>,
     ) -> Result<()> {
         files::blocking(move || {
             paths.iter().try_for_each(|path| {
-                self.check(service, path)?;
-                self.note(service, path)
+                self.check(writer.service, path)?;
+                self.note(writer.clone(), path)
             })
         })
         .await?
@@ -198,197 +356,58 @@ impl KeptPaths {
 
     /// Accepts what a restore has put at a path.
     pub(crate) fn accept(&self, path: &Path) -> Result<()> {
-        let all = self.records()?;
-        let own = all.iter().filter(|it| it.path == path);
-        self.add(own.map(Kept::restored).collect())
+        self.begin_anew(path, |listing| listing.as_data())
+    }
+
+    fn begin_anew(&self, path: &Path, judge: impl FnOnce(Listing) -> Listing) -> Result<()> {
+        let listing = judge(Listing::default().next(&Tree::at(path), false));
+        self.change(|all| {
+            for record in all.iter_mut().filter(|it| it.path == path) {
+                *record = Kept::new(record.writer.clone(), path, listing.clone());
+            }
+        })
     }
 
     /// Records the paths of services that have run without a record: on another machine, or under version 0.4.0.
-    pub(crate) async fn expect(self: Arc<Self>, paths: Vec<(ServiceId, PathBuf)>) -> Result<()> {
+    pub(crate) async fn expect(self: Arc<Self>, paths: Vec<(Writer, PathBuf)>) -> Result<()> {
         files::blocking(move || {
             let known = self.records()?;
-            let all = paths.iter().map(|(service, path)| {
-                let own = known.iter().find(|it| it.is_of(*service, path));
-                own.cloned().unwrap_or_else(|| Kept::new(*service, path))
-            });
-            self.add(all.collect())
+            let is_known =
+                |all: &[Kept], service, path: &Path| all.iter().any(|it| it.is_of(service, path));
+            let mut new = Vec::new();
+            for (writer, path) in paths {
+                if !is_known(&known, writer.service, &path) {
+                    let listing = Listing::default().next(&Tree::at(&path), false);
+                    let is_open = self.is_used(&path);
+                    new.push(Kept {
+                        is_open,
+                        ..Kept::new(writer, &path, listing)
+                    });
+                }
+            }
+            self.change(|all| {
+                new.retain(|it| !is_known(all, it.writer.service, &it.path));
+                all.extend(new);
+            })
         })
         .await?
     }
 
-    fn add(&self, new: Vec<Kept>) -> Result<()> {
-        self.add_with(|_| new)
-    }
-
-    /// Adds the records that `choose` returns for the current ones.
-    fn add_with(&self, choose: impl FnOnce(&[Kept]) -> Vec<Kept>) -> Result<()> {
+    /// Changes the records, and writes them if they differ then.
+    fn change(&self, edit: impl FnOnce(&mut Vec<Kept>)) -> Result<()> {
         let mut records = self.records.lock();
         let known = self.load(&mut records)?;
-        let new = choose(&known);
-        if new.iter().all(|it| known.contains(it)) {
+        let (file, mut all) = (&self.file, known.to_vec());
+        edit(&mut all);
+        if all == *known {
             return Ok(());
         }
 
-        let (file, mut all) = (&self.file, known.to_vec());
-        all.retain(|old| !new.iter().any(|it| it.is_of(old.service, &old.path)));
-        all.extend(new);
         all.drain(..all.len().saturating_sub(MAX_PATHS));
         let written = serde_json::to_vec(&all).map_err(io::Error::from);
         let written = written.and_then(|text| files::write_synced(file, &text, 0o600));
         written.map_err(|error| Error::io(format_args!("write {}", file.display()), &error))?;
         *records = Some(all.into());
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::record::tests::set_modified;
-    use super::*;
-    use std::fs;
-    use std::time::SystemTime;
-
-    /// Waits until new files are born later than those before.
-    fn await_next_tick(top: &Path) {
-        let birth = || {
-            tempfile::tempfile_in(top)
-                .unwrap()
-                .metadata()
-                .unwrap()
-                .modified()
-                .unwrap()
-        };
-        let first = birth();
-        while birth() == first {}
-    }
-
-    /// Makes the directory of a project, in place of an earlier one.
-    fn clone(top: &Path) -> PathBuf {
-        let project = top.join("shop");
-        let earlier = top.join(format!("old-{}", fs::read_dir(top).unwrap().count()));
-        let _ = fs::rename(&project, earlier);
-        await_next_tick(top);
-        fs::create_dir_all(project.join("db/uploads")).unwrap();
-        for name in ["db/README", "db/uploads/.gitkeep", "app.db", "app.conf"] {
-            fs::write(project.join(name), "seed").unwrap();
-        }
-        project
-    }
-
-    #[test]
-    fn a_new_clone_lacks_what_tasks_have_written() {
-        let (top, service) = (tempfile::tempdir().unwrap(), ServiceId::default());
-        let (kept, project) = (KeptPaths::new(top.path()), clone(top.path()));
-        let paths = ["db", "app.db", "app.conf"].map(|it| project.join(it));
-        let waits = || paths.each_ref().map(|it| kept.check(service, it).is_err());
-        set_modified(&paths[1], SystemTime::UNIX_EPOCH);
-        (paths.iter()).for_each(|it| kept.note(service, it).unwrap());
-        fs::write(project.join("db/uploads/rows"), "row").unwrap();
-        fs::write(&paths[1], "seed, rows").unwrap();
-        // A second task finds it as large as its copy will be.
-        kept.note(service, &paths[1]).unwrap();
-        kept.count(&paths.clone().into(), Look::Last);
-
-        let moved = top.path().join("moved");
-        fs::rename(&project, &moved).unwrap();
-        assert_eq!(kept.names_of(&moved.join("db")), [&*paths[0]]);
-        kept.note(service, &moved.join("db")).unwrap();
-        assert!(kept.loss(&paths[0]).unwrap().contains("was moved to"));
-        clone(top.path());
-        kept.count(&paths.clone().into(), Look::Last);
-        assert_eq!(waits(), [true, true, false]);
-
-        fs::copy(
-            moved.join("db/uploads/rows"),
-            project.join("db/uploads/rows"),
-        )
-        .unwrap();
-        fs::copy(moved.join("app.db"), &paths[1]).unwrap();
-        assert_eq!(waits(), [false; 3]);
-
-        clone(top.path());
-        set_modified(&paths[0], SystemTime::UNIX_EPOCH);
-        assert!(waits()[0]);
-        fs::remove_file(project.join("db/README")).unwrap();
-        let advice = kept.loss(&paths[0]).unwrap();
-        fs::write(advice.split_once("the empty file ").unwrap().1, "").unwrap();
-        assert!(!waits()[0]);
-        kept.accept(&paths[1]).unwrap();
-        assert!(!waits()[1]);
-        clone(top.path());
-        assert!(waits()[1], "what a restore has put there is data");
-    }
-
-    /// Puts a copy with the same times in the place of the project.
-    fn copy_into_place(top: &Path) {
-        let (project, earlier) = (top.join("shop"), tempfile::tempdir_in(top).unwrap().keep());
-        fs::rename(&project, &earlier).unwrap();
-        await_next_tick(top);
-        let mut copy = std::process::Command::new("cp");
-        assert!(
-            copy.arg("-a")
-                .args([&earlier, &project])
-                .status()
-                .unwrap()
-                .success()
-        );
-    }
-
-    #[test]
-    fn data_stays_data_at_another_path() {
-        let (top, service) = (tempfile::tempdir().unwrap(), ServiceId::default());
-        let (kept, disk) = (KeptPaths::new(top.path()), top.path().join("disk"));
-        let old = clone(top.path()).join("app.db");
-        kept.note(service, &old).unwrap();
-        fs::write(&old, "rows!").unwrap();
-        kept.count(&[old.clone()].into(), Look::Last);
-
-        fs::create_dir(&disk).unwrap();
-        let new = clone(&disk).join("app.db");
-        fs::copy(old, &new).unwrap();
-        kept.note(service, &new).unwrap();
-        clone(&disk);
-        assert!(kept.check(service, &new).is_err());
-    }
-
-    #[test]
-    fn only_a_copy_of_the_data_takes_its_place() {
-        let (top, service) = (tempfile::tempdir().unwrap(), ServiceId::default());
-        let (kept, project) = (KeptPaths::new(top.path()), clone(top.path()));
-        if project.metadata().unwrap().created().is_err() {
-            return;
-        }
-        let paths = ["db", "app.db"].map(|it| project.join(it));
-        let waits = || paths.each_ref().map(|it| kept.check(service, it).is_err());
-        let start = || (paths.iter()).for_each(|it| kept.note(service, it).unwrap());
-        let age = || (paths.iter()).for_each(|it| set_modified(it, SystemTime::UNIX_EPOCH));
-        let write = |content: &str| {
-            for file in ["db/uploads/rows", "app.db"] {
-                fs::write(project.join(file), content).unwrap();
-            }
-        };
-        start();
-        write(&"row ".repeat(100));
-        age();
-        kept.count(&paths.clone().into(), Look::Last);
-
-        copy_into_place(top.path());
-        assert_eq!(waits(), [false; 2]);
-        start();
-        kept.count(&paths.clone().into(), Look::Last);
-
-        // A checkout puts the seed back.
-        await_next_tick(top.path());
-        fs::write(project.join("new"), "seed").unwrap();
-        fs::rename(project.join("new"), &paths[1]).unwrap();
-        assert_eq!(waits(), [false, true]);
-
-        // The seed has grown, and has as many files as the data.
-        clone(top.path());
-        write(&"seed".repeat(110));
-        assert_eq!(waits(), [true; 2]);
-        age();
-        copy_into_place(top.path());
-        assert_eq!(waits(), [true; 2]);
     }
 }

@@ -119,6 +119,23 @@ fn forgotten(view: &Store, stack: &str, placed: &Placed) -> Option<String> {
     ))
 }
 
+/// Finds a path of a removed stack that its next release leaves unused, as one from another directory does.
+fn forgotten_path(view: &Store, survey: &Survey, placed: &Placed) -> Option<String> {
+    let is_new = |line: &&Line| match line.data {
+        Data::Path(_) => {
+            matches!(line.fate, Fate::New | Fate::Kept)
+                && !survey.holders(&line.data).any(|(_, found)| found.is_known)
+        }
+        _ => line.fate == Fate::New,
+    };
+    let is_removed = view.services_of(&survey.stack).next().is_none();
+    let earlier = survey.earlier_paths.first().filter(|_| is_removed)?;
+    let new = &placed.lines.iter().find(is_new)?.data;
+    Some(format!(
+        "{new} begins anew, and the stack's data in {earlier} stays unused"
+    ))
+}
+
 /// Returns what is doubtful about the next versions of a stack's services.
 pub fn doubts<'a>(
     view: &Store,
@@ -136,5 +153,6 @@ pub fn doubts<'a>(
     };
     let all = specs.into_iter().flat_map(of_service);
     let all = all.chain(replaced_paths(survey, placed));
+    let all = all.chain(forgotten_path(view, survey, placed));
     all.chain(forgotten(view, &survey.stack, placed)).collect()
 }

@@ -40,6 +40,8 @@ pub struct Survey {
     pub here: Option<NodeId>,
     /// A node without an entry has not answered.
     pub answers: BTreeMap<NodeId, Answer>,
+    /// Paths of these nodes with data of the stack, of which the release has no copy.
+    pub earlier_paths: BTreeSet<String>,
 }
 
 /// Answer of one node to the [`questions`].

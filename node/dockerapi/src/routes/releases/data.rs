@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -43,6 +44,17 @@ const SERVICE: &str = "com.docker.compose.service";
 struct Report {
     found: Vec<(Data, Found)>,
     leftovers: Vec<Leftover>,
+    /// Other paths in which the stack has had data.
+    #[serde(default)]
+    earlier_paths: Vec<String>,
+}
+
+/// What the nodes have answered.
+#[derive(Default)]
+pub struct Reports {
+    pub answers: BTreeMap<NodeId, Answer>,
+    pub leftovers: Vec<(NodeId, Leftover)>,
+    pub earlier_paths: BTreeSet<String>,
 }
 
 /// An anonymous volume with files that a container of Compose has. Compose would hand it to the next one.
@@ -86,23 +98,32 @@ impl Leftover {
 pub async fn ask(
     call: &Call,
     view: &Store,
+    stack: &str,
     (data, nodes): (BTreeSet<Data>, BTreeSet<NodeId>),
-) -> (BTreeMap<NodeId, Answer>, Vec<(NodeId, Leftover)>) {
-    let (data, mut answers, mut leftovers) = (&data, BTreeMap::new(), Vec::new());
+) -> Reports {
+    let (data, mut all) = (&data, Reports::default());
     let (able, old): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(|id| {
         let level = view.node(id).map(|node| announced(&node.description));
         level.is_none_or(|level| level >= Feature::KeptData.level())
             || call.backend.node_id() == Some(*id)
     });
-    answers.extend(old.into_iter().map(|id| (id, Answer::TooOld)));
-    let reports = stream::iter(able)
-        .map(|id| async move { (id, timeout(ANSWER_TIMEOUT, ask_one(call, id, data)).await) });
+    all.answers
+        .extend(old.into_iter().map(|id| (id, Answer::TooOld)));
+    let reports = stream::iter(able).map(|id| async move {
+        (
+            id,
+            timeout(ANSWER_TIMEOUT, ask_one(call, id, stack, data)).await,
+        )
+    });
     let reports: Vec<_> = reports.buffer_unordered(MAX_ASKED).collect().await;
     for (id, report) in reports {
         match report {
             Ok(Ok(report)) => {
-                answers.insert(id, Answer::Has(report.found.into_iter().collect()));
-                leftovers.extend(report.leftovers.into_iter().map(|it| (id, it)));
+                all.earlier_paths.extend(report.earlier_paths);
+                all.answers
+                    .insert(id, Answer::Has(report.found.into_iter().collect()));
+                all.leftovers
+                    .extend(report.leftovers.into_iter().map(|it| (id, it)));
             }
             Ok(Err(error)) => {
                 tracing::debug!(node = %id, error = error.message, "cannot ask a node for its data")
@@ -110,17 +131,25 @@ pub async fn ask(
             Err(_) => tracing::debug!(node = %id, "a node has not reported its data in time"),
         }
     }
-    (answers, leftovers)
+    all
 }
 
-async fn ask_one(call: &Call, node: NodeId, data: &BTreeSet<Data>) -> Result<Report, ApiError> {
+async fn ask_one(
+    call: &Call,
+    node: NodeId,
+    stack: &str,
+    data: &BTreeSet<Data>,
+) -> Result<Report, ApiError> {
     if call.backend.node_id() == Some(node) {
-        return Ok(report(call, data).await);
+        return Ok(report(call, stack, data).await);
     }
     let body = Body::from(serde_json::json!(data).to_string());
-    let request = Request::post(DATA)
-        .header(CONTENT_TYPE, "application/json")
-        .body(body);
+    let request = Request::post(format!(
+        "{DATA}?stack={}",
+        utf8_percent_encode(stack, NON_ALPHANUMERIC)
+    ))
+    .header(CONTENT_TYPE, "application/json")
+    .body(body);
     let request = request.map_err(|error| ApiError::invalid(error.to_string()))?;
     forward::json(forward::send(&*call.backend, Some(node), Purpose::Data, request).await?).await
 }
@@ -130,13 +159,17 @@ pub async fn of_node(mut call: Call) -> Response {
     let body = call.bytes(super::MAX_RELEASE_BYTES).await?;
     let data = serde_json::from_slice(&body);
     let data = data.map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))?;
-    call::ok(&report(&call, &data).await)
+    let stack = call.query.get("stack").unwrap_or_default();
+    call::ok(&report(&call, stack, &data).await)
 }
 
-async fn report(call: &Call, asked: &BTreeSet<Data>) -> Report {
+async fn report(call: &Call, stack: &str, asked: &BTreeSet<Data>) -> Report {
     call.backend.containers_adopted().await;
     call.backend.ask_volume_plugins().await;
+    let paths = asked.iter().filter(|it| matches!(it, Data::Path(_)));
+    let paths = paths.map(|it| it.name().into()).collect();
     Report {
+        earlier_paths: call.backend.paths_left_by(stack, paths).await,
         found: find(call, asked).await,
         leftovers: leftovers(call).await,
     }

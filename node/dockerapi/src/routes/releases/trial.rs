@@ -205,13 +205,13 @@ impl Trial {
             external: request.external_volumes().iter().cloned().collect(),
             filled: self.filled.clone(),
             here: call.backend.node_id(),
-            answers: BTreeMap::new(),
+            ..Survey::default()
         };
         let mut specs: Vec<_> = wanted.values_mut().filter_map(|it| it.0.as_mut()).collect();
         let questions = kept::questions(view, &survey, specs.iter().map(|spec| &**spec));
-        let (answers, leftovers) = data::ask(call, view, questions).await;
-        survey.answers = answers;
-        for (node, leftover) in &leftovers {
+        let reports = data::ask(call, view, &call.name, questions).await;
+        (survey.answers, survey.earlier_paths) = (reports.answers, reports.earlier_paths);
+        for (node, leftover) in &reports.leftovers {
             specs
                 .iter()
                 .try_for_each(|spec| leftover.check(view, node, spec))?;

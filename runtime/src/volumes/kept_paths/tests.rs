@@ -1,0 +1,249 @@
+//! What people and their tools do to a project, and whether its service starts afterwards.
+
+use super::*;
+use std::fs;
+use std::process::Command;
+
+const ROWS: &str = "head -c 400 /dev/urandom | cat - /dev/zero | head -c 500";
+const CLONE: &str = "mv shop old-$$ && git clone -q origin shop";
+
+/// A clone of a repository, of which a service mounts one path.
+struct Shop {
+    top: tempfile::TempDir,
+    kept: Arc<KeptPaths>,
+    path: PathBuf,
+}
+
+impl Shop {
+    fn running(mounted: &str) -> Self {
+        let top = tempfile::tempdir().unwrap();
+        let shop = Self {
+            kept: KeptPaths::new(top.path()),
+            path: top.path().join("shop").join(mounted),
+            top,
+        };
+        shop.run("git init -q origin && cd origin && mkdir db queue && touch queue/.gitkeep");
+        shop.commit("echo seed | tee db/README db/app.db app.db && seq 100 >app.conf");
+        shop.run("git clone -q origin shop");
+        shop.start();
+        shop
+    }
+
+    /// Runs commands, and waits until new files are born later than theirs.
+    fn run(&self, script: &str) {
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", script]).current_dir(self.top.path());
+        let output = shell.output().unwrap();
+        assert!(output.status.success(), "{script}: {output:?}");
+
+        let now = || {
+            let file = tempfile::tempfile_in(self.top.path()).unwrap();
+            file.metadata().unwrap().modified().unwrap()
+        };
+        let first = now();
+        while now() == first {}
+    }
+
+    fn commit(&self, script: &str) {
+        let commit = "git -c user.name=a -c user.email=a@b commit -qm change";
+        self.run(&format!("cd origin; {script}; git add -A; {commit}"));
+    }
+
+    fn start(&self) {
+        self.kept.check(ServiceId::default(), &self.path).unwrap();
+        self.kept.begin(TaskId::default(), &self.path);
+        let stack = Some("shop".to_owned());
+        let writer = Writer {
+            stack,
+            ..Writer::default()
+        };
+        self.kept.note(writer, &self.path).unwrap();
+    }
+
+    fn look(&self) {
+        self.kept.look(&self.path, Look::Passing, true);
+    }
+
+    fn write(&self, name: &str) {
+        self.run(&format!("{ROWS} >shop/{name}"));
+        self.look();
+    }
+
+    fn stop(&self) {
+        self.kept.used.lock().clear();
+        self.kept.look(&self.path, Look::Thorough, false);
+    }
+
+    fn age(&self) {
+        let age = |all: &mut Vec<Kept>| all.iter_mut().for_each(|it| it.listing.age());
+        self.kept.change(age).unwrap();
+    }
+
+    /// Also after further looks, which must not forget a loss.
+    fn waits(&self) -> bool {
+        let waits = || self.kept.check(ServiceId::default(), &self.path).is_err();
+        let at_once = waits();
+        self.kept
+            .look(&self.path, Look::Thorough, self.kept.is_used(&self.path));
+        assert_eq!(waits(), at_once);
+        at_once
+    }
+
+    fn restart_daemon(&mut self) {
+        self.kept = KeptPaths::new(self.top.path());
+    }
+}
+
+/// A directory with a file that tasks create, one with a file that they change, and a single file.
+const DATA: [(&str, &str); 3] = [("db", "db/rows"), ("db", "db/app.db"), ("app.db", "app.db")];
+
+#[test]
+fn a_new_clone_lacks_the_data_until_it_is_put_back() {
+    for (mounted, file) in DATA {
+        let shop = Shop::running(mounted);
+        shop.write(file);
+        shop.stop();
+        shop.run(CLONE);
+        assert!(shop.waits(), "{file}");
+
+        shop.run(&format!("cp old-*/{file} shop/{file}"));
+        assert!(!shop.waits(), "{file}");
+        shop.start();
+        shop.commit(&format!("{ROWS} >{file}"));
+        shop.run(CLONE);
+        assert!(shop.waits(), "a seed of the same size as {file}");
+    }
+}
+
+#[test]
+fn a_write_that_no_look_has_seen_is_missed() {
+    for (mounted, file) in DATA {
+        let shop = Shop::running(mounted);
+        shop.run(&format!(
+            "echo row >>shop/{file}; rm -rf shop; git clone -q origin shop"
+        ));
+        assert!(shop.waits(), "{file}");
+
+        let mut shop = Shop::running(mounted);
+        shop.restart_daemon();
+        shop.run(&format!("echo row >>shop/{file}; {CLONE}"));
+        assert!(shop.waits(), "{file} without a daemon");
+    }
+}
+
+#[test]
+fn data_that_a_seed_has_overwritten_is_missed() {
+    for (mounted, file) in &DATA[1..] {
+        for script in [
+            "git -C shop reset -q --hard".to_owned(),
+            "git -C shop fetch -q; git -C shop reset -q --hard origin/HEAD".to_owned(),
+            format!("echo seed >shop/{file}"),
+            format!("cp -a origin/{file} new; mv new shop/{file}"),
+        ] {
+            let shop = Shop::running(mounted);
+            shop.write(file);
+            shop.commit(&format!("{ROWS} >{file}"));
+            shop.run(&script);
+            assert!(shop.waits(), "{file}: {script}");
+        }
+    }
+}
+
+#[test]
+fn git_clean_is_told_from_a_queue_that_is_worked_off() {
+    let shop = Shop::running("queue");
+    shop.write("queue/job");
+    shop.run("rm shop/queue/job; echo 7 >shop/queue/pid");
+    shop.look();
+    shop.age();
+    shop.run("rm shop/queue/pid");
+    assert!(!shop.waits());
+
+    for pass in [Shop::age, Shop::stop] {
+        let shop = Shop::running("db");
+        shop.write("db/rows");
+        pass(&shop);
+        shop.run("git -C shop clean -qfdx");
+        assert!(shop.waits());
+    }
+}
+
+#[test]
+fn settings_follow_the_project() {
+    for (mounted, file) in [("db", "db/README"), ("app.conf", "app.conf")] {
+        let mut shop = Shop::running(mounted);
+        for change in [
+            &format!("{ROWS} >db/logo"),
+            "rm db/logo",
+            &format!("seq 90 >{file}"),
+        ] {
+            shop.commit(change);
+            shop.run("git -C shop pull -q");
+            assert!(!shop.waits(), "{change}");
+            shop.age();
+            shop.start();
+        }
+
+        shop.run(&format!("echo more >>shop/{file}"));
+        shop.look();
+        shop.run("git -C shop checkout -q .");
+        assert!(!shop.waits(), "an edit is undone");
+        shop.start();
+
+        shop.commit(&format!("echo >{file}"));
+        shop.run(CLONE);
+        assert!(!shop.waits());
+        shop.restart_daemon();
+        assert!(!shop.waits());
+    }
+}
+
+#[test]
+fn a_task_may_replace_and_remove_its_files() {
+    let shop = Shop::running("db");
+    shop.write("db/app.db");
+    shop.write("db/log-1");
+    shop.age();
+    shop.run("cd shop/db; echo small >new; mv new app.db; rm log-1; echo >log-2");
+    assert!(!shop.waits());
+}
+
+#[test]
+fn a_person_accepts_one_loss_and_a_restore_brings_data() {
+    let shop = Shop::running("app.db");
+    for _ in 0..2 {
+        shop.write("app.db");
+        shop.run("git -C shop reset -q --hard");
+        let advice = shop.kept.loss(&shop.path).unwrap();
+        fs::write(advice.split_once("the empty file ").unwrap().1, "").unwrap();
+        shop.start();
+    }
+
+    shop.run(&format!("{CLONE}; {ROWS} >shop/app.db"));
+    shop.kept.accept(&shop.path).unwrap();
+    shop.run(CLONE);
+    assert!(shop.waits());
+}
+
+#[test]
+fn data_stays_data_at_another_path() {
+    let mut shop = Shop::running("db");
+    shop.write("db/app.db");
+    shop.stop();
+    shop.run("git clone -q origin clone; cp -r shop copy");
+    let (old, top) = (shop.path.clone(), shop.top.path().to_owned());
+    let left = |next: &str| Vec::from_iter(shop.kept.left_by("shop", &[top.join(next)]));
+    assert_eq!(left("clone/db"), [&*old]);
+    assert!(left("copy/db").is_empty() && left("shop").is_empty());
+
+    shop.path = top.join("copy/db");
+    shop.start();
+    shop.run("rm -rf copy; cp -r clone copy");
+    assert!(shop.waits());
+
+    shop.run("mv shop moved");
+    shop.path = top.join("moved/db");
+    assert_eq!(shop.kept.names_of(&shop.path), [&*old]);
+    shop.start();
+    assert!(shop.kept.loss(&old).unwrap().contains("was moved to"));
+}
