@@ -135,6 +135,12 @@ pub enum Feature {
     ImageTimes,
     /// The label with the versions of the secrets and configs that routes name.
     RouteVersions,
+    /// Images that nodes fetch before tasks stop, and updates of nodes that were offline.
+    FetchAhead,
+    /// Volumes whose files follow a project.
+    ProjectFiles,
+    /// Single variables of sources, and the logs of their releases.
+    SourceVariables,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -174,6 +180,9 @@ impl Feature {
             | Self::SafeBackups
             | Self::ImageTimes
             | Self::RouteVersions
+            | Self::FetchAhead
+            | Self::ProjectFiles
+            | Self::SourceVariables
             | Self::BoundCredentials
             | Self::RepositoryKeys
             | Self::Suspensions => 13,

@@ -9,7 +9,7 @@ use crate::feature::Feature;
 use crate::labels::{
     self, CGROUPNS, CPU_SHARES, CPUSET, DEVICE_RULES, DEVICES, DOMAINNAME, GPUS, Group,
     IMAGE_MOUNT, IPC, Labels, MEMORY_SWAP, NETWORK_MODE, ONE_OFF, PID, POST_START, PRE_STOP,
-    PRIVILEGED, SECRET_ENV, SECURITY_OPT, SHM_SIZE, TMPFS, UTS,
+    PRIVILEGED, PROJECT_FILES, SECRET_ENV, SECURITY_OPT, SHM_SIZE, TMPFS, UTS,
 };
 use crate::payload::{PayloadKind, PayloadRef};
 use crate::reference::Parts;
@@ -207,14 +207,32 @@ fn image_mount(name: &str, value: &str) -> Option<ImageMount> {
 /// Returns the images that a container's tasks need: its own, and those that it mounts.
 pub fn images(container: &ContainerSpec) -> Vec<String> {
     let labels = container.labels.iter();
-    let mounts = labels.filter_map(|(name, value)| image_mount(name, value));
-    let own = std::iter::once(container.image.clone());
-    own.chain(mounts.map(|mount| mount.image)).collect()
+    let mounted = labels.filter_map(|(name, value)| mounted_image(name, value));
+    std::iter::once(container.image.clone())
+        .chain(mounted)
+        .collect()
 }
 
-/// Returns the image of a label that mounts one.
+/// Returns the image of a label that mounts one, or gives its files to a volume.
 pub fn mounted_image(name: &str, value: &str) -> Option<String> {
-    image_mount(name, value).map(|mount| mount.image)
+    match project_files_in(name, value) {
+        Some((_, image, _)) => Some(image.to_owned()),
+        None => image_mount(name, value).map(|mount| mount.image),
+    }
+}
+
+fn project_files_in<'a>(name: &'a str, value: &'a str) -> Option<(&'a str, &'a str, bool)> {
+    let (image, kind) = value.split_once(' ').unwrap_or((value, ""));
+    Some((
+        name.strip_prefix(PROJECT_FILES)?,
+        image,
+        kind == crate::volume::project::TRACKED,
+    ))
+}
+
+/// Returns each volume whose files follow a project, their image, and whether all of them are in Git.
+pub fn project_files(container: &ContainerSpec) -> impl Iterator<Item = (&str, &str, bool)> {
+    (container.labels.iter()).filter_map(|(name, value)| project_files_in(name, value))
 }
 
 /// Returns the variables that get the content of a secret. A label names the secret or its target.

@@ -254,6 +254,11 @@ impl Service {
         &self.spec.annotations.name
     }
 
+    /// The template of the slots in which its version has failed late, while all others keep that version.
+    pub fn way_back(&self) -> Option<u64> {
+        self.update_status.as_ref()?.progress?.way_back
+    }
+
     /// The stage of its update, while that is in progress or paused.
     pub fn stage(&self) -> Option<Stage> {
         let is_open = |status: &&UpdateStatus| {
@@ -286,6 +291,15 @@ pub struct UpdateProgress {
     /// Set if the update has stages, or is judged by its requests.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stage: Option<Stage>,
+    /// A node is at work on the images of a slot's next task.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_fetching: bool,
+    /// The update had ended, and has begun again for nodes that were offline.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_late: bool,
+    /// Template to which the slots return in which such an update has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub way_back: Option<u64>,
 }
 
 /// The stage that an update is in.

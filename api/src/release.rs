@@ -8,12 +8,15 @@
 //! Owns: the stored shapes. A release may be larger than an entry of the log, so its parts are
 //! stored first, and one small entry begins it.
 
+use crate::fetch::Fetching;
 use crate::id::{NetworkId, TaskId};
 use crate::network::NetworkSpec;
 use crate::registry::RegistryAuth;
+use crate::source::Variables;
 use crate::spec::ServiceSpec;
 use crate::time::{Nanos, SECOND, Time};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Releases that a stack keeps.
@@ -49,6 +52,18 @@ pub struct Release {
     /// Networks that it replaces, once it has removed their services.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub networks: Vec<NetworkSwap>,
+    /// The services whose images it waits for, before it writes the first one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub fetching: BTreeMap<String, Fetching>,
+    /// It stays staged, and its images are being fetched (`deploy --prepare`).
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_preparing: bool,
+    /// The single variables that the stack's source had for it. A rollback gives them back.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: Variables,
+    /// Log of the attempt of a source that has made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<TaskId>,
 }
 
 /// A network, and one that cannot exist beside it because of its name or its subnet.

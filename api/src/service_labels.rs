@@ -37,6 +37,12 @@ pub fn is_binpack(labels: &Labels) -> bool {
     labels.get(PLACEMENT).is_some_and(|it| it == "binpack")
 }
 
+pub fn fetches_late(labels: &Labels) -> bool {
+    labels
+        .get(labels::UPDATE_FETCH)
+        .is_some_and(|it| it == "late")
+}
+
 pub fn is_compose(labels: &Labels) -> bool {
     labels::is_on(labels, COMPOSE)
 }

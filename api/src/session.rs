@@ -14,6 +14,7 @@ use self::chunks::ChunkDigest;
 use self::tables::{EncodedRows, EndpointChange};
 use crate::access::TakenNames;
 use crate::automation::Load;
+use crate::fetch::{Fetch, FetchKey, FetchProgress};
 use crate::gateway::requests::Requests;
 use crate::generic::GenericResource;
 use crate::id::{NodeId, ServiceId, SessionId, SourceId, TaskId};
@@ -37,6 +38,8 @@ use std::sync::Arc;
 pub const MAX_STATUSES: usize = 2_000;
 /// Maximum services in one report of a node's load.
 pub const MAX_LOADS: usize = 2_000;
+/// Maximum answers about images in one frame.
+pub const MAX_FETCH_REPORTS: usize = 100;
 /// Maximum tasks in one assignment frame; a larger set is split (`more`).
 pub const MAX_TASKS: usize = 2_000;
 /// Size limit of a worker's frame: a full batch of statuses with texts of maximum length, several
@@ -100,6 +103,9 @@ pub enum WorkerFrame {
     Requests(Vec<(ServiceId, Requests)>),
     /// The webhook of a source was called. The same level.
     Webhook(SourceId),
+    /// Answers to [`Assignments::fetches`]. From the level of
+    /// [`Feature::FetchAhead`](crate::feature::Feature::FetchAhead) on.
+    Fetches(Vec<(FetchKey, FetchProgress)>),
 }
 
 /// Frame of the leader.
@@ -256,6 +262,9 @@ pub struct Assignments {
     /// gets them, because a directory can be copied or shared with the links that a task has made in it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub exposed_paths: Vec<String>,
+    /// All images that the node is to fetch ahead, if these have changed; kept in memory only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub fetches: Option<Vec<Arc<Fetch>>>,
 }
 
 /// Address and role of a node of the cluster.

@@ -11,8 +11,10 @@
 
 use crate::access::User;
 use crate::id::{SourceId, TaskId, UserId};
+use crate::payload::PayloadData;
 use crate::time::{Nanos, Time};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Hidden subcommand that deploys a checkout.
@@ -21,6 +23,11 @@ pub const SUBCOMMAND: &str = "source-deploy";
 pub const TRY_AGAIN: u8 = 75;
 /// Beginning of the path of a webhook. The source's id follows.
 pub const WEBHOOK: &str = "/.well-known/wsw/sync/";
+/// Size of the names and values of a source's single variables. Each of its releases keeps them.
+pub const MAX_VARIABLE_BYTES: usize = 64 << 10;
+
+/// Variables that users have set one by one. They take precedence over those of the secret.
+pub type Variables = BTreeMap<String, PayloadData>;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -38,6 +45,8 @@ pub struct Source {
     pub attempt: Option<Attempt>,
     /// Last release that an attempt has found to be as the project says.
     pub baseline: u64,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: Variables,
 }
 
 /// What an administrator has chosen.
@@ -132,6 +141,15 @@ pub enum SourceWrite {
         user: UserId,
         outcome: Outcome,
     },
+    /// Sets variables, or removes those without a value, and asks for a deployment.
+    SetVariables(BTreeMap<String, Option<PayloadData>>),
+}
+
+impl Attempt {
+    /// Id of its own log on the manager that has made it.
+    pub fn log_id(&self) -> TaskId {
+        TaskId::from_bytes(*self.user.id.as_bytes())
+    }
 }
 
 impl Source {
@@ -162,5 +180,7 @@ pub struct Deployment {
     pub commit: String,
     /// Content of a file like `.env`.
     pub variables: Vec<u8>,
+    /// Those that replace some of them.
+    pub overrides: BTreeMap<String, String>,
     pub is_forced: bool,
 }

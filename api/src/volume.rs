@@ -10,6 +10,7 @@ pub mod data;
 pub mod keys;
 pub mod lease;
 mod moving;
+pub mod project;
 pub mod settings;
 mod standby;
 pub mod transfer;

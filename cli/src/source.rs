@@ -1,5 +1,7 @@
 //! `wsw source`: the Git repositories that stacks follow.
 
+mod env;
+
 use crate::{
     Session,
     args::{
@@ -64,6 +66,10 @@ const SETTINGS: &[Flag] = &[
 const LOGS: &[Flag] = &[
     Flag::boolean("follow", "Follow log output").short('f'),
     Flag::string(
+        "release",
+        "Show the output of the deployment that made this release",
+    ),
+    Flag::string(
         "since",
         "Show logs since a timestamp, or a relative time such as \"42m\" (default: the last commit)",
     ),
@@ -83,6 +89,11 @@ pub const SOURCE: &[Command] = &[
         go!(add),
     )
     .flags(&[SETTINGS]),
+    Command::group(
+        "env",
+        "Manage single variables of a source's project",
+        env::ENV,
+    ),
     Command::leaf(
         "logs",
         "[OPTIONS] STACK",
@@ -316,7 +327,8 @@ async fn remove(session: Session, matches: Matches) -> Result<(), Error> {
 }
 
 async fn logs(session: Session, matches: Matches) -> Result<(), Error> {
-    let query = log_stream::query(&matches, &["since"], false)?;
+    let mut query = log_stream::query(&matches, &["since"], false)?;
+    query.extend(matches.text("release").map(|it| ("release", it.to_owned())));
     log_stream::copy(&session, &path(&matches, "/logs"), &query, false).await
 }
 
@@ -346,6 +358,12 @@ async fn wait(session: &Session, matches: &Matches) -> Result<(), Error> {
             SourceState::Current => {
                 return output::line(&format!(
                     "{stack} runs commit {commit}, as release {}.",
+                    source.release
+                ));
+            }
+            SourceState::Pending => {
+                return output::line(&format!(
+                    "Commit {commit} is pending, as release {}: {error}",
                     source.release
                 ));
             }

@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use wsw_api::exec::{Command, Size};
+use wsw_api::fetch::{Fetch, FetchProgress};
 use wsw_api::files::NO_FILES;
 use wsw_api::generic::GenericResource;
 use wsw_api::health::Check;
@@ -133,6 +134,10 @@ pub struct Capabilities {
 pub trait Executor: Send + Sync + 'static {
     fn describe(&self) -> Capabilities;
     fn controller(&self, task: TaskRequest) -> Arc<dyn Controller>;
+    /// Gets images ready for tasks that are to come, and reports its transfers meanwhile.
+    async fn fetch(&self, _fetch: &Fetch, _report: &(dyn Fn(FetchProgress) + Sync)) -> Result<()> {
+        Ok(())
+    }
     /// Keeps the volumes of tasks that exited under a previous daemon process and were not removed.
     /// Called once, before [`Self::adopt`].
     fn keep(&self, _exited: Vec<TaskRequest>) {}

@@ -5,7 +5,9 @@
 //! Never: knows how either kind runs.
 
 mod deferred;
+mod fetch;
 mod labelled;
+mod project_files;
 mod task_paths;
 mod volumes_from;
 
@@ -30,6 +32,7 @@ use std::os::fd::BorrowedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use wsw_api::ability::Ability;
+use wsw_api::fetch::{Fetch, FetchProgress};
 use wsw_api::files::NO_FILES;
 use wsw_api::image::Image;
 use wsw_api::network::Bridge;
@@ -184,26 +187,6 @@ impl Runtime {
         // An error means that the daemon is shutting down already.
         let _ = files::blocking(move || images.flush()).await;
         self.payloads.close();
-    }
-
-    /// Fetches the images of the tasks that will follow a volume to this node, and unpacks or compiles
-    /// them, so that the tasks do not wait for that.
-    pub async fn fetch_images(&self, volume: &str) -> Result<()> {
-        for wanted in self.volumes.images(volume) {
-            let found = task_image::by_name(&self.images, &wanted.name, wanted.auth).await;
-            let image = match (found, self.volumes.home(volume).zip(wanted.from_home)) {
-                (Err(error), Some((home, service))) => {
-                    let pinned = self.images.pin_from_home(home, service, &wanted.name);
-                    Box::pin(pinned).await.ok_or(error)?
-                }
-                (found, _) => found?,
-            };
-            // A task tries again.
-            if let Err(error) = Box::pin(task_image::prepare(&self.images, &image)).await {
-                tracing::warn!(volume, %error, "cannot prepare an image for the volume's tasks");
-            }
-        }
-        Ok(())
     }
 
     /// Notes that the services of a restored swarm have had data in their paths, so that none starts on a new one.
@@ -513,6 +496,10 @@ impl Executor for Runtime {
             Arc::make_mut(&mut task.spec).log_driver = driver;
         }
         Arc::new(DeferredController::new(self.me.clone(), task))
+    }
+
+    async fn fetch(&self, fetch: &Fetch, report: &(dyn Fn(FetchProgress) + Sync)) -> Result<()> {
+        self.fetch_ahead(fetch, report).await
     }
 
     fn keep(&self, exited: Vec<TaskRequest>) {

@@ -102,10 +102,10 @@ fn first_deployment_fills_and_later_ones_leave_alone(kind: Kind) {
     wait_content(&worker.volume(&data).join("log"), "local,aa");
     project.write("data/log", "edited");
     project.compose(&file("b"));
-    let later = deploy(&project, node);
-    assert!(later.err.contains("./data has changed since"), "{later}");
-    assert!(!later.err.contains("./notes.txt"), "{later}");
-    later.ok();
+    let refusal = deploy(&project, node).failed();
+    assert!(refusal.contains("both ./data and the tasks"), "{refusal}");
+    assert!(!refusal.contains("./notes.txt and"), "{refusal}");
+    run(&mut project.over_ssh(node, "--yes --force")).ok();
     wait_content(&worker.volume(&data).join("log"), "local,aab");
 
     // Neither a removed stack nor a client on the manager itself starts again from the local files.

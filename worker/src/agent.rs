@@ -275,6 +275,7 @@ impl AgentLoop {
             () = maybe(changed) => Event::Statuses,
             () = board.waking.requested.notified() => Event::Demand,
             () = board.loads.ready.notified() => Event::Demand,
+            () = board.fetches.answered.notified() => Event::Demand,
             Ok(()) = volume_reports.changed() => Event::Volumes,
             Ok(()) = problems.changed() => Event::Problems,
             Ok(()) = gateway.changed() => Event::Gateway,

@@ -66,6 +66,8 @@ pub struct Board {
     pub waking: Arc<Waking>,
     /// Load of this node's tasks for the leader.
     pub loads: Arc<LoadReports>,
+    /// Images that the leader has asked for.
+    pub fetches: Arc<crate::fetches::Fetches>,
     /// Times that running tasks took to exit on request, with their open connections.
     pub stops: Histogram,
     /// Id of this node, for events.
@@ -444,7 +446,10 @@ impl Board {
             .collect();
         templates
             .values()
-            .map(|(template, id)| (template.spec.container.image.as_str().into(), *id))
+            .flat_map(|(template, id)| {
+                let images = wsw_api::host_labels::images(&template.spec.container);
+                images.into_iter().map(|image| (image.into(), *id))
+            })
             .collect()
     }
 

@@ -30,6 +30,7 @@ mod disk;
 mod driver;
 mod events;
 mod execs;
+mod fetches;
 mod health;
 mod kept;
 mod load;

@@ -150,6 +150,7 @@ impl Session {
                     || !self.volumes.is_empty()
                     || self.strays.is_some()
                     || (!paused && self.has_statuses(board))
+                    || (self.knows(Feature::FetchAhead) && board.fetches.has_answers())
                     || (self.knows(Feature::Delivery)
                         && (board.waking.has_webhooks() || board.loads.has_requests()))
                     || (self.knows(Feature::Scaling)
@@ -191,6 +192,8 @@ impl Session {
             Some(WorkerFrame::Volumes(std::mem::take(&mut self.volumes)))
         } else if let Some(frame) = self.statuses(board) {
             Some(frame)
+        } else if self.knows(Feature::FetchAhead) && board.fetches.has_answers() {
+            Some(WorkerFrame::Fetches(board.fetches.take_answers()))
         } else if let Some(loads) = self.loads(board) {
             Some(WorkerFrame::Load(loads))
         } else if let Some(frame) = self.delivery(board) {
@@ -307,6 +310,7 @@ impl Session {
                 set.volume_images.extend(part.volume_images);
                 set.superseded = part.superseded.or(set.superseded);
                 set.exposed_paths.extend(part.exposed_paths);
+                set.fetches = part.fetches.or(set.fetches);
                 set.serving.extend(part.serving);
                 set.gateway.extend(part.gateway);
                 set.networks.extend(*part.networks);

@@ -178,6 +178,9 @@ impl Tasks {
                 &frame.removed_volumes,
             );
         }
+        if let Some(rows) = (frame.fetches.take()).or_else(|| frame.complete.then(Vec::new)) {
+            self.board.fetches.set(rows, &self.executor);
+        }
         self.limits.admission.open();
         let mut networks = std::mem::take(&mut frame.networks);
         let table = self.context.networks.table();

@@ -321,6 +321,11 @@ impl Worker {
             .collect()
     }
 
+    /// Returns the images that this node fetches ahead for the next tasks of its services.
+    pub fn awaited_images(&self) -> Vec<String> {
+        self.board.fetches.images()
+    }
+
     /// Returns the recent and future events of this node's tasks.
     pub fn events(&self) -> &Ring<TaskEvent> {
         &self.board.events

@@ -17,7 +17,7 @@ mod decode;
 pub mod diagnosis;
 pub mod exec;
 mod human_duration;
-pub mod human_size;
+pub use wsw_api::human_size;
 pub mod image;
 pub mod keyvalue;
 pub mod mount;

@@ -6,6 +6,8 @@ use super::service::ServiceSpec;
 use super::{model, whole, words};
 
 words! {
+    /// Why a complete release does not run on all nodes.
+    Reach { Pending = "pending", TurnedBack = "partly rolled back" }
     /// What a release does with a service, network, secret or config.
     Action { Create = "create", Update = "update", Remove = "remove", None = "none" }
     /// What becomes of a volume or path. `Shared` files are on a server or device.
@@ -16,6 +18,8 @@ words! {
         RollingBack = "rolling back",
         RolledBack = "rolled back",
         Paused = "paused",
+        Fetching = "fetching",
+        Prepared = "prepared",
     }
     /// State of one service in a release. The others are only shown.
     ServiceState {
@@ -54,6 +58,8 @@ model! {
         update_overlaps: bool = "UpdateOverlaps",
         rollback_overlaps: bool = "RollbackOverlaps",
         volumes_from: Vec<String> = "VolumesFrom",
+        // The labels `wsw.project.files.*` of its containers, which a daemon of version 0.4.0 would refuse.
+        project_files: super::Map = "ProjectFiles",
     }
 }
 
@@ -96,6 +102,11 @@ whole! {
         failed_service: String = "FailedService",
         failed_task: String = "FailedTask",
         services: Vec<ServiceProgress> = "Services",
+        reach: Option<Reach> = "Reach",
+        // The nodes that it has not reached, or else the variables of the source that it has changed.
+        remark: String = "Remark",
+        // The last release before it that has completed, or 0.
+        previous: u64 = "Previous",
     }
     /// `Job` is true for a job that the release has run.
     ServiceProgress {

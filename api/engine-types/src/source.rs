@@ -14,6 +14,7 @@ words! {
         Retrying = "retrying",
         RolledBack = "rolled back",
         Paused = "paused",
+        Pending = "pending",
     }
 }
 
@@ -37,7 +38,7 @@ whole! {
         login_secret: String = "LoginSecret", env_secret: String = "EnvSecret",
         registry_secret: String = "RegistrySecret", files: Vec<String> = "Files", profiles: Vec<String> = "Profiles",
         interval: u64 = "Interval", max_size: u64 = "MaxSize", known_hosts: String = "KnownHosts",
-        login_for: Vec<String> = "LoginFor",
+        login_for: Vec<String> = "LoginFor", variables: Vec<String> = "Variables",
     }
 
     /// Response of `GET /wsw/services/{name}/image`. `Status` is a sentence.

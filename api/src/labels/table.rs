@@ -72,6 +72,8 @@ labels! {
         /// An update fails if the new version's share of failed requests is this much above that of the old one.
         UPDATE_MAX_ERRORS = "wsw.update.max-errors": Text("a share such as 0.5%, or off"),
             default: "1%", feature: DELIVERY;
+        /// With `late`, a task stops before its node has the next image, which saves disk space.
+        UPDATE_FETCH = "wsw.update.fetch": Choice(&["ahead", "late"]), default: "ahead", feature: Some(Feature::FetchAhead);
         /// Times at which the swarm looks for a new image with the service's tag.
         FOLLOW = "wsw.follow": Text("a schedule such as \"0 4 * * *\" or @daily"), feature: DELIVERY;
         /// Time zone of the schedule.
@@ -236,6 +238,9 @@ labels! {
         /// Sets an environment variable to the content of one of the service's secrets.
         SECRET_ENV = "wsw.secret-env.": Text("the name or target of the secret"),
             suffix: "VARIABLE", feature: OPTIONS;
+        /// The project's files that a volume gets before the task starts. `wsw deploy` sets it for a writable path.
+        PROJECT_FILES = "wsw.project.files.": Text("IMAGE, or IMAGE tracked if all files are in Git"),
+            suffix: "VOLUME", feature: Some(Feature::ProjectFiles);
         /// Marks the task of `wsw service run`, and the copy of a job that the swarm runs. Both set it themselves.
         ONE_OFF = "wsw.one-off": Text("the name of the original service"), feature: Some(Compose);
     }

@@ -15,7 +15,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use http::{Method, Response};
 use hyper::body::Incoming;
 use serde_json::json;
-use wsw_api::{architecture::Architecture, labels::IMAGE_MOUNT, object::CONTAINERS_LABEL};
+use wsw_api::{
+    architecture::Architecture,
+    labels::{IMAGE_MOUNT, PROJECT_FILES},
+    object::CONTAINERS_LABEL,
+};
 use wsw_archive::delta::Encoder;
 use wsw_engine_types::{image::Distribution, node::Node};
 
@@ -104,19 +108,23 @@ pub(super) async fn all(
             .labels
             .iter_mut()
             .flatten()
-            .filter(|it| it.0.starts_with(IMAGE_MOUNT));
+            .filter(|it| it.0.starts_with(IMAGE_MOUNT) || it.0.starts_with(PROJECT_FILES));
         for (_, value) in mounts {
             if let Some((image, path)) = value
                 .split_once(' ')
                 .filter(|it| built.contains(&it.0.to_owned()))
             {
                 *value = match digest(session, image).await {
-                    Ok(digest) => format!("{image}@{digest} {path}"),
+                    Ok(digest) => format!("{image}@{digest} {path}").trim_end().to_owned(),
                     Err(_) if is_dry => continue,
                     Err(error) => return Err(error),
                 };
             }
         }
+        let labels = container.labels.iter_mut();
+        let followed =
+            labels.flat_map(|all| all.extract_if(.., |name, _| name.starts_with(PROJECT_FILES)));
+        service.project_files = Some(followed.collect());
         let image = container.image().to_owned();
         service.unbuilt = Some(is_built && is_dry);
         if (is_built && !is_dry) || (!is_built && stack.never_pulled.contains(&image)) {
@@ -305,6 +313,10 @@ impl Builder<'_> {
                 let context = opened.map_err(Error::Plain)?;
                 query.push(("dockerfile", context.dockerfile.clone()));
                 Arc::new(move |out| context.pack(out))
+            }
+            Source::Followed(_, files) => {
+                let files = files.clone();
+                Arc::new(move |out| files_image::pack_listed(&files, out))
             }
             Source::Files(path, hidden) => {
                 let (path, hidden) = (path.clone(), hidden.clone());

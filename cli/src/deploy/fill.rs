@@ -1,12 +1,14 @@
 //! Fills the new volumes that stand for paths of the project, between the plan and the release.
 //!
-//! Invariant: a volume that has files is never written to; the daemon refuses such an import.
+//! Invariant: a volume that has files is never written to; the daemon refuses such an import. Later changes arrive with
+//! the release (`followed`, `merge`).
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
+use wsw_api::labels::PROJECT_FILES;
 use wsw_api::volume::transfer::{PROJECT_DIGEST, PROJECT_PATH};
 use wsw_archive::mirror::ONE_FILE;
 use wsw_engine_types::{
@@ -17,7 +19,10 @@ use wsw_engine_types::{
     volume::Volume,
 };
 
-use super::translate::{Earlier, ProjectPath};
+use super::{
+    merge::Copy,
+    translate::{Earlier, ProjectPath},
+};
 use crate::{
     Session,
     client::filters,
@@ -37,6 +42,17 @@ pub(super) struct Fill<'a> {
     nodes: Vec<String>,
 }
 
+/// The local files beside the volumes of a plan.
+#[derive(Default)]
+pub(super) struct Survey<'a> {
+    pub fills: Vec<Fill<'a>>,
+    pub warnings: Vec<String>,
+    /// Why changes of the project cannot arrive.
+    pub conflicts: Vec<String>,
+    /// Copies that stay as they are, and count as having the project's files from now on.
+    settled: Vec<Copy<'a>>,
+}
+
 /// Returns what earlier deployments of a stack have made of its paths.
 pub(super) async fn earlier(session: &Session, stack: &str) -> Result<Earlier, Error> {
     let label = format!("{NAMESPACE}={stack}");
@@ -51,6 +67,9 @@ pub(super) async fn earlier(session: &Session, stack: &str) -> Result<Earlier, E
         .get::<Vec<Service>>("/services", &query)
         .await?
     {
+        let labels = service.spec().task().container().labels().keys();
+        let followed = labels.filter_map(|it| it.strip_prefix(PROJECT_FILES));
+        earlier.followed.extend(followed.map(str::to_owned));
         for mount in service.spec().task().container().mounts() {
             if let Some(path) = mount.volume().labels().get(PROJECT_PATH) {
                 earlier.volumes.insert(mount.source().to_owned());
@@ -90,24 +109,30 @@ fn may_be_of_path(stack: &str, volume: &str) -> bool {
     key != volume && digest.len() == 6 && digest.chars().all(|it| it.is_ascii_hexdigit())
 }
 
-/// Compares the local files with the volumes of a plan. Returns those to fill, and warnings.
+/// Compares the local files with the volumes of a plan.
 pub(super) async fn survey<'a>(
     session: &Session,
     paths: &'a [ProjectPath],
     plan: &ReleasePlan,
-) -> Result<(Vec<Fill<'a>>, Vec<String>), Error> {
-    let (mut fills, mut warnings) = (Vec::new(), Vec::new());
+) -> Result<Survey<'a>, Error> {
+    let mut survey = Survey::default();
+    let Survey {
+        fills,
+        warnings,
+        conflicts,
+        settled,
+    } = &mut survey;
     for path in paths.iter().filter(|it| exists(&it.local)) {
         let (field, name, volume) = (&path.field, &path.name, &path.volume);
         let lines = plan.data.iter().filter(|it| it.name == *volume);
         let Some(line) = lines.min_by_key(|it| it.fate == Fate::Left) else {
             continue;
         };
-        let (mut nodes, mut digests) = (Vec::new(), BTreeSet::new());
+        let (mut nodes, mut digests) = (Vec::new(), BTreeMap::new());
         let homes = match &line.fate {
             Fate::PerNode => {
                 warnings.push(format!(
-                    "{field}: each node has its own copy of {name}; on a node that joins later it starts empty"
+                    "{field}: each node has its own copy of {name}; on a node that joins later it starts without its data"
                 ));
                 ready_nodes(session).await?
             }
@@ -117,13 +142,13 @@ pub(super) async fn survey<'a>(
             let labels = labels(session, volume, &node).await;
             match (&line.fate, labels.map(|mut it| it.remove(PROJECT_DIGEST))) {
                 // Its tasks may have removed all files since it was filled.
-                (_, Ok(Some(digest))) => drop(digests.insert(Some(digest))),
+                (_, Ok(Some(digest))) => drop(digests.insert(node, Some(digest))),
                 (Fate::PerNode, Err(Error::Daemon { status: 409, .. })) => warnings.push(format!(
                     "{field}: {name} STARTS EMPTY on all nodes but the home of volume {volume}; to fill it there, run `wsw volume release {volume}` first"
                 )),
                 (Fate::New, _) => nodes.push(node),
                 (Fate::PerNode, Err(error)) if error.is_not_found() => nodes.push(node),
-                (_, Ok(digest)) => drop(digests.insert(digest)),
+                (_, Ok(digest)) => drop(digests.insert(node, digest)),
                 (_, Err(error)) => warnings.push(format!(
                     "{field}: {name} cannot be compared with volume {volume}: {error}"
                 )),
@@ -143,15 +168,29 @@ pub(super) async fn survey<'a>(
                 )));
             }
         };
-        // The files of an import from a node have never been those of the client.
-        digests.retain(|it| {
-            it.as_ref()
-                .is_none_or(|it| !it.is_empty() && *it != contents.digest)
-        });
-        if !digests.is_empty() && contents.files > 0 {
-            warnings.push(format!(
-                "{field}: {name} has changed since volume {volume} was filled, and is not sent again. If tasks only read it, mount it with :ro; to replace the volume's files, stop its services and run `wsw volume import --force {volume} {name}`"
-            ));
+        for (node, digest) in digests {
+            // The files of an import from a node have never been those of the client.
+            let is_as_filled = digest.is_some_and(|it| it.is_empty() || it == contents.digest);
+            let copy = Copy::of(path, &node)?;
+            let merge = match &copy {
+                Some(copy) => copy.compare(session).await.ok(),
+                None => None,
+            };
+            match copy.zip(merge) {
+                Some((copy, merge)) if merge.lacks_base && is_as_filled => settled.push(copy),
+                Some((copy, merge)) => {
+                    let obstacle = copy.obstacle(&merge);
+                    settled.extend((obstacle.is_some() || merge.lacks_base).then_some(copy));
+                    conflicts.extend(obstacle);
+                }
+                None if is_as_filled || contents.files == 0 => {}
+                None if path.is_too_large => conflicts.push(format!(
+                    "{field}: {name} has changed, and is too large to be sent again; let Git ignore its data, or mount it with :ro"
+                )),
+                None => warnings.push(format!(
+                    "{field}: {name} has changed since volume {volume} was filled, and is not sent again; to replace the volume's files, stop its services and run `wsw volume import --force {volume} {name}`"
+                )),
+            }
         }
         if !nodes.is_empty() {
             fills.push(Fill {
@@ -162,7 +201,8 @@ pub(super) async fn survey<'a>(
         }
     }
     warnings.dedup();
-    Ok((fills, warnings))
+    conflicts.dedup();
+    Ok(survey)
 }
 
 /// A path that cannot be looked at may exist.
@@ -183,7 +223,9 @@ async fn ready_nodes(session: &Session) -> Result<Vec<String>, Error> {
     Ok(nodes.iter().map(|it| it.id().to_owned()).collect())
 }
 
-pub(super) async fn all(session: &Session, fills: &[Fill<'_>]) -> Result<(), Error> {
+/// Fills the new volumes, and settles the others.
+pub(super) async fn all(session: &Session, survey: &Survey<'_>) -> Result<(), Error> {
+    let Survey { fills, settled, .. } = survey;
     let unplaced = fills.iter().find(|it| it.nodes.contains(&String::new()));
     if let Some(Fill { path, .. }) = unplaced {
         return Err(Error::Plain(format!(
@@ -202,7 +244,14 @@ pub(super) async fn all(session: &Session, fills: &[Fill<'_>]) -> Result<(), Err
             };
             let imported = transfer.import(session).await;
             imported.map_err(|error| Error::Plain(format!("{error}\nNothing was deployed.")))?;
+            if let Some(copy) = Copy::of(fill.path, node)? {
+                // Otherwise its first task does so. A node of version 0.4.0 has no such call.
+                let _ = copy.accept(session).await;
+            }
         }
+    }
+    for copy in settled {
+        copy.accept(session).await?;
     }
     Ok(())
 }

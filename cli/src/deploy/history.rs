@@ -85,10 +85,14 @@ fn row(stack: &str, release: &ReleaseSummary) -> Val {
         names => names.join(", "),
     };
     let note = match (name(&release.failed_service), release.restores) {
-        ("", 1..) if release.error.is_empty() => format!("restores release {}", release.restores),
+        ("", 1..) if release.error.is_empty() && release.reach.is_none() => {
+            format!("restores release {}", release.restores)
+        }
+        ("", _) if release.error.is_empty() => release.remark.clone(),
         ("", _) => release.error.clone(),
         (service, _) => format!("{service}: {}", release.error),
     };
+    let state = (release.reach.as_ref()).map_or(release.state.as_str(), |it| it.as_str());
     let age = units::human_duration(time::since(&release.created_at));
     let fields = [
         ("Changed", changed),
@@ -97,7 +101,7 @@ fn row(stack: &str, release: &ReleaseSummary) -> Val {
         ("CreatedSince", format!("{age} ago")),
         ("Note", note),
         ("Number", release.number.to_string()),
-        ("State", release.state.as_str().to_owned()),
+        ("State", state.to_owned()),
         ("User", release.user.clone()),
     ];
     Val::row(
@@ -135,6 +139,9 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
             ))
         })?,
     };
+    if let Some(target) = all.iter().find(|it| it.number == number) {
+        output::line(&format!("Going back to {}", describe(target)))?;
+    }
     let later = all
         .iter()
         .filter(|it| it.number > number)
@@ -157,6 +164,17 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
         false => release::Review::Rollback,
     };
     release::run(&session, stack, restored, &matches, review).await
+}
+
+/// Names a release with its age, author and commit.
+fn describe(release: &ReleaseSummary) -> String {
+    let age = units::human_duration(time::since(&release.created_at)).to_lowercase();
+    let origin = [("by", &release.user), ("commit", &release.commit)];
+    let origin = origin.iter().filter(|it| !it.1.is_empty());
+    let origin: String = origin
+        .map(|(word, value)| format!(", {word} {value}"))
+        .collect();
+    plan::plain(&format!("release {} ({age} ago{origin})", release.number))
 }
 
 /// Returns the release before the one that runs; after a pause, the last that completed.

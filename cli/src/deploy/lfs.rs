@@ -27,7 +27,7 @@ pub(super) fn refuse_pointers(project: &Project, stack: &Stack) -> Result<(), St
             let context = Context::of_project(path, dockerfile, *is_inline).ok()?;
             find(Path::new(path), &|inside| context.ignores(inside))
         }
-        Source::Files(path, _) => find(path, &|_| false),
+        Source::Files(path, _) | Source::Followed(path, _) => find(path, &|_| false),
         Source::Repository { .. } => None,
     });
     let payloads = ["secrets", "configs"]

@@ -8,10 +8,13 @@
 mod build;
 mod files_image;
 mod fill;
+mod followed;
 pub mod history;
 mod lfs;
+mod merge;
 mod own_images;
 mod plan;
+mod prepare;
 mod release;
 mod translate;
 pub mod unattended;
@@ -49,9 +52,13 @@ const FLAGS: &[Flag] = &[
     .short('f'),
     Flag::boolean(
         "force",
-        "With --yes, also deploy a plan that leaves data behind",
+        "With --yes, also deploy a plan that leaves data behind or has conflicts",
     ),
     Flag::boolean("no-cache", "Build without the cache"),
+    Flag::boolean(
+        "prepare",
+        "Only build the images, and let the nodes fetch them",
+    ),
     Flag::boolean(
         "print",
         "Print the resolved project as JSON, with the values of its variables, and exit",
@@ -92,11 +99,19 @@ async fn deploy(
     source: Option<&Deployment>,
 ) -> Result<(), Error> {
     let here = std::env::current_dir()?;
+    if matches.on("prepare") && matches.on("dry-run") {
+        return Err(Error::plain("use either --prepare or --dry-run"));
+    }
+    let variables =
+        source.map(|it| project::EnvSecret::with_overrides(&it.variables, &it.overrides));
+    let variables = variables
+        .transpose()
+        .map_err(|why| Error::Plain(format!("--env-secret: {why}")))?;
     let project = project::load(project::Options {
         directory: here.clone(),
         // A source has no variables of the node.
         environment: source.map_or_else(compose::environment, |_| BTreeMap::new()),
-        env_secret: source.map(|it| it.variables.as_slice()),
+        env_secret: variables.as_deref(),
         files: matches.list("file"),
         env_files: matches.list("env-file"),
         name: matches.text_or("project-name", ""),
@@ -116,7 +131,8 @@ async fn deploy(
     let is_local = cfg!(target_os = "linux") && matches!(session.client.host(), Host::Unix(_));
     // A checkout is removed, so no task can mount its files.
     let node = (is_local && source.is_none()).then(|| info.swarm().node_id());
-    let earlier = fill::earlier(&session, &project.name).await?;
+    let mut earlier = fill::earlier(&session, &project.name).await?;
+    earlier.is_checkout = source.is_some();
     let stack = translate::stack(&project, &matches.args, node, &earlier);
     let mut stack = stack.map_err(Error::Plain)?;
     if source.is_some() {
@@ -143,6 +159,9 @@ async fn deploy(
         service.auth = matches
             .on("with-registry-auth")
             .then(|| credentials::header(image).1);
+    }
+    if matches.on("prepare") {
+        return prepare::run(&session, &project.name, &stack.request).await;
     }
     stack.request.commit = match source {
         Some(source) => source.commit.get(..SHORT_COMMIT).map(str::to_owned),

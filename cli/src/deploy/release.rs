@@ -10,7 +10,8 @@ use std::{
 use http::Method;
 use wsw_engine_types::{
     release::{
-        Action, Fate, ReleasePlan, ReleaseRequest, ReleaseState, ReleaseSummary, ServiceState,
+        Action, Fate, Reach, ReleasePlan, ReleaseRequest, ReleaseState, ReleaseSummary,
+        ServiceState,
     },
     task::Task,
 };
@@ -85,9 +86,9 @@ pub(super) async fn run(
     let is_dry = matches.on("dry-run");
     let is_in_two_steps = review != Review::None || !paths.is_empty();
     let mut plan = send(session, stack, &request, is_dry || is_in_two_steps).await?;
-    let (fills, warnings) = fill::survey(session, &paths, &plan).await?;
+    let survey = fill::survey(session, &paths, &plan).await?;
     for line in &mut plan.data {
-        let fill = fills.iter().find(|it| it.path.volume == line.name);
+        let fill = survey.fills.iter().find(|it| it.path.volume == line.name);
         if let Some(Fill { path, contents, .. }) = fill.filter(|_| line.fate != Fate::Left) {
             line.fate = Fate::Other(format!("filled from {}", path.name));
             line.size = Some(contents.bytes);
@@ -103,9 +104,21 @@ pub(super) async fn run(
         .map(|it| it.1)
         .collect();
     warn(&Vec::from_iter(notes));
-    warn(&warnings);
+    warn(&survey.warnings);
     warn(&plan.warnings);
     warn(plan::data_warning(stack, &plan).as_slice());
+    let is_forced = review == Review::None || matches.on("force");
+    if !survey.conflicts.is_empty() && !is_forced && !is_dry {
+        let force = match review {
+            Review::Source => format!("wsw source sync --force {stack}"),
+            _ => "wsw deploy --force".to_owned(),
+        };
+        return Err(Error::Plain(format!(
+            "{}\nMake the files equal, for example with wsw cp, or leave the volume as it is with {force}\nNothing was deployed.",
+            plain(&survey.conflicts.join("; "))
+        )));
+    }
+    warn(&survey.conflicts);
     if plan.number == 0 {
         return output::line("Nothing to change.");
     }
@@ -129,7 +142,7 @@ pub(super) async fn run(
         }
     }
     if is_in_two_steps {
-        fill::all(session, &fills)
+        fill::all(session, &survey)
             .await
             .map_err(|error| match review {
                 Review::Source => super::unattended::try_again(error.to_string()),
@@ -144,11 +157,17 @@ pub(super) async fn run(
         return output::line("Nothing to change.");
     }
     let (release, logs) = follow(session, stack, plan.number).await?;
-    match release.state {
-        ReleaseState::Complete => output::line(&format!(
-            "Release {} of {stack} is complete.",
-            release.number
+    let (number, remark) = (release.number, plain(&release.remark));
+    match (&release.state, &release.reach) {
+        (ReleaseState::Complete, None) => {
+            output::line(&format!("Release {number} of {stack} is complete."))
+        }
+        (ReleaseState::Complete, Some(Reach::Pending)) => output::line(&format!(
+            "Release {number} of {stack} is pending: {remark}."
         )),
+        (ReleaseState::Complete, Some(_)) => Err(Error::Plain(format!(
+            "Release {number} of {stack} is partly rolled back: {remark}"
+        ))),
         _ => Err(Error::Plain(failure(stack, &release, &logs))),
     }
 }
@@ -219,7 +238,7 @@ pub(super) async fn follow(
             .try_for_each(|line| display.show(line))?;
         if !matches!(
             release.state,
-            ReleaseState::Deploying | ReleaseState::RollingBack
+            ReleaseState::Deploying | ReleaseState::RollingBack | ReleaseState::Fetching
         ) {
             return Ok((release, logs.unwrap_or_default()));
         }
@@ -279,20 +298,28 @@ async fn last_lines(session: &Session, task: &str) -> Result<Vec<String>, Error>
     Ok(String::from_utf8_lossy(&bytes).lines().map(plain).collect())
 }
 
+pub(super) fn cause(stack: &str, release: &ReleaseSummary) -> String {
+    match Namespace(stack).descope(&release.failed_service) {
+        "" => plain(&release.error),
+        service => format!("{service} failed: {}", plain(&release.error)),
+    }
+}
+
 /// Says why a release did not complete, and how it has left the stack.
 pub(super) fn failure(stack: &str, release: &ReleaseSummary, logs: &[String]) -> String {
     let name = |service| Namespace(stack).descope(service);
-    let mut lines = vec![match name(&release.failed_service) {
-        "" => plain(&release.error),
-        service => format!("{service} failed: {}", plain(&release.error)),
-    }];
+    let mut lines = vec![cause(stack, release)];
     lines.extend(logs.iter().map(|line| format!("  | {line}")));
     lines.push(match release.state {
         ReleaseState::Paused => format!(
             "Release {} of {stack} is paused; some services may be new and others old. Deploy again, or run wsw stack rollback {stack}",
             release.number
         ),
-        _ => format!("Release {} of {stack} was rolled back.", release.number),
+        _ if release.previous == 0 => format!("Release {} of {stack} was rolled back.", release.number),
+        _ => format!(
+            "Release {} of {stack} was rolled back. The last complete one is {}.",
+            release.number, release.previous
+        ),
     });
     let jobs = release.services.iter().filter(|it| it.job);
     lines.extend(jobs.map(|it| job_stays(name(&it.name))));

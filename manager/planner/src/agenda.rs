@@ -6,10 +6,13 @@
 //! dirty.
 //! Invariant: a mark is removed only by the plan that handles it.
 
+use crate::fetches::{Asker, Fetches};
 use crate::plan::{Backlog, Dirty, Plan, Reports};
 use crate::release::Stacks;
 use crate::store::{ChangeSet, Store};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use wsw_api::fetch::{Fetch, FetchKey, FetchProgress};
 use wsw_api::gateway::requests::Requests;
 use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::time::Time;
@@ -25,6 +28,8 @@ pub struct Agenda {
     backlogs: BTreeMap<ServiceId, Backlog>,
     pub(crate) reports: Reports,
     pub(crate) stacks: Stacks,
+    /// None if no node can be asked for images.
+    pub(crate) fetches: Option<Fetches>,
     /// Time at which the holders of floating addresses are due.
     pub(crate) holders_at: Option<Time>,
 }
@@ -35,6 +40,39 @@ impl Agenda {
         Self {
             dirty: Dirty::everything(),
             ..Self::default()
+        }
+    }
+
+    /// The same for a caller that sends [`Self::take_fetches`] to the nodes, and passes on their answers.
+    pub fn with_fetches() -> Self {
+        Self {
+            fetches: Some(Fetches::default()),
+            ..Self::new()
+        }
+    }
+
+    /// Takes the nodes whose images to fetch have changed, each with all of them.
+    pub fn take_fetches(&mut self) -> Vec<(NodeId, Vec<Arc<Fetch>>)> {
+        (self.fetches.as_mut())
+            .map(Fetches::take_changed)
+            .unwrap_or_default()
+    }
+
+    /// Records a node's answers about images, and marks what waits for them.
+    pub fn report_fetches(&mut self, node: NodeId, rows: Vec<(FetchKey, FetchProgress)>) {
+        let Some(fetches) = &mut self.fetches else {
+            return;
+        };
+        for asker in rows
+            .into_iter()
+            .flat_map(|(key, it)| fetches.report(&(node, key), it))
+        {
+            match asker {
+                Asker::Update(service) => {
+                    self.dirty.slots.entry(service).or_default();
+                }
+                Asker::Release(stack) => self.stacks.wake_now(stack),
+            }
         }
     }
 
@@ -114,6 +152,7 @@ impl Agenda {
         dirty.holders = self.holders_at.take_if(|at| *at <= now).is_some();
         self.reports.since.get_or_insert(now);
         dirty.reports = self.reports.clone();
+        dirty.fetched = self.fetches.as_ref().map(|it| it.fetched.clone());
         dirty.backlogs = self.backlogs.clone();
         // The plan returns the backlogs that it is given, unless their services are gone.
         self.backlogs.retain(|service, backlog| {
@@ -129,6 +168,13 @@ impl Agenda {
     /// Records when the services of a plan are due again.
     pub fn absorb(&mut self, plan: &Plan) {
         for (service, wake) in &plan.wakes {
+            if let Some((fetches, asked)) = self.fetches.as_mut().zip(plan.fetches.get(service)) {
+                fetches.ask(
+                    &Asker::Update(*service),
+                    asked,
+                    !plan.partial.contains(service),
+                );
+            }
             self.held.remove(service);
             self.backlogs.remove(service);
             let old = self.at.remove(service);

@@ -21,7 +21,7 @@ use wsw_api::spec::{
 use wsw_api::task::{DesiredState, TaskState};
 
 /// Checks that a slot has at most one runnable task, or a node of a global service. The old task of a
-/// `start-first` update is the exception.
+/// `start-first` update or drain is the exception.
 pub fn check_slots(store: &Store) {
     let mut seen: BTreeMap<(ServiceId, u32, Option<NodeId>), TaskId> = BTreeMap::new();
     for task in store.tasks().filter(|task| task.is_runnable()) {
@@ -36,7 +36,14 @@ pub fn check_slots(store: &Store) {
         };
         let is_overlapping =
             service.is_some_and(|service| starts_first(service) && is_old(service));
-        if is_overlapping {
+        let is_handed_over = service.is_some_and(|it| {
+            let mut slot = store.tasks_of_slot(&task.service, task.slot);
+            it.spec
+                .update
+                .is_some_and(|it| it.order == UpdateOrder::StartFirst)
+                && slot.any(|other| other.replaces == Some(task.id) && other.node != task.node)
+        });
+        if is_overlapping || is_handed_over {
             continue;
         }
         let other = seen.insert(

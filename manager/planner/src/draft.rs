@@ -8,6 +8,7 @@
 use crate::Mint;
 use crate::agenda::Agenda;
 use crate::control;
+use crate::fetches::Asker;
 use crate::plan::{Piece, Plan, plan};
 use crate::release;
 use crate::store::{ChangeSet, Store};
@@ -98,6 +99,7 @@ impl Draft {
         agenda.touch(&self.touched);
         self.advance_releases(agenda, mint);
         agenda.reports.prune(&self.copy);
+        (agenda.fetches.iter_mut()).for_each(|it| it.prune(&self.copy));
         let plan = plan(&self.copy, &agenda.take(self.now), self.now, mint);
         agenda.absorb(&plan);
         agenda.holders_at = crate::floating::next_check(&self.copy, self.now);
@@ -120,8 +122,12 @@ impl Draft {
         loop {
             let mut actions = Vec::new();
             for stack in agenda.take_stacks(&self.copy, self.now) {
-                let due = release::due(&self.copy, &stack, self.now);
+                let fetched = agenda.fetches.as_ref().map(|it| &it.fetched);
+                let due = release::due(&self.copy, &stack, fetched, self.now);
                 agenda.stacks.note(&stack, &due);
+                if let Some(fetches) = &mut agenda.fetches {
+                    fetches.ask(&Asker::Release(stack), &due.fetches, !due.keeps_fetches);
+                }
                 actions.extend(due.actions);
             }
             if actions.is_empty() {

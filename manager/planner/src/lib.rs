@@ -30,6 +30,7 @@ pub mod dispatcher;
 mod draft;
 pub mod encoding;
 pub mod feature_level;
+pub mod fetches;
 #[cfg(test)]
 mod fixture;
 pub mod floating;

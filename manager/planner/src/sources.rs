@@ -1,11 +1,7 @@
 //! When the leader asks a source's repository, and how the stack differs from what the source has deployed.
 
 use crate::{Store, release};
-use wsw_api::access::stack_of;
-use wsw_api::follow::Follow;
-use wsw_api::reference::name_and_digest;
 use wsw_api::source::Source;
-use wsw_api::spec::ServiceSpec;
 use wsw_api::time::{MINUTE, Nanos, SECOND};
 
 /// First and longest delay after a failure whose cause is not in the commit.
@@ -22,46 +18,22 @@ pub fn delay(source: &Source, failures: u32) -> Nanos {
     }
 }
 
-/// Returns the services that somebody has changed, added or removed since the source has deployed them. A
-/// restart is no change, and neither is a new image of a followed tag.
+/// Returns the services that somebody has changed, added or removed since the source has deployed them.
 pub fn drift(view: &Store, source: &Source) -> Vec<String> {
     let (stack, number) = (source.stack.as_str(), view.baseline(source));
     let is_deploying = (view.release_of(source)).is_some_and(|it| it.head.state.is_in_progress());
     if number == 0 || is_deploying {
         return Vec::new();
     }
-    let services = view.services();
-    let services = services.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack));
     let Some(deployed) = view.release(stack, number) else {
         // Later releases have displaced it, or the stack was removed.
-        let is_gone = services.count() == 0;
+        let is_gone = view.services_of(stack).next().is_none();
         return Vec::from_iter(is_gone.then(|| "all services".to_owned()));
     };
-    let wanted = |name: &str| deployed.parts.get(name)?.spec.as_deref();
-    let changed =
-        services.filter(|it| wanted(it.name()).is_none_or(|wanted| differs(wanted, &it.spec)));
-    let removed = deployed.parts.keys().map(String::as_str);
-    let removed =
-        removed.filter(|name| wanted(name).is_some() && view.service_by_name(name).is_none());
-    let names = changed.map(|it| it.name()).chain(removed);
-    let mut names: Vec<String> = names.map(str::to_owned).collect();
+    let departures = release::departures(view, deployed).into_iter();
+    let mut names = Vec::from_iter(departures.map(|(name, _)| name));
     names.sort();
     names
-}
-
-fn differs(wanted: &ServiceSpec, current: &ServiceSpec) -> bool {
-    let mut wanted = wanted.clone();
-    wanted.task.force_update = current.task.force_update;
-    let (image, running) = (
-        &mut wanted.task.container.image,
-        &current.task.container.image,
-    );
-    if Follow::of_stored(&current.annotations.labels).is_some()
-        && name_and_digest(image).0 == name_and_digest(running).0
-    {
-        image.clone_from(running);
-    }
-    !release::difference(&wanted, current).is_empty()
 }
 
 #[cfg(test)]

@@ -128,7 +128,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             node,
             view,
             inbox,
-            agenda: Agenda::new(),
+            agenda: Agenda::with_fetches(),
             workers,
             members: Members::default(),
             clock,
@@ -162,6 +162,7 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
             }
             let view = self.view.store();
             self.trust(&view);
+            self.workers.set_fetches(self.agenda.take_fetches());
             self.workers.send(&view, self.clock.now());
             self.view.confirmed.send_replace(self.workers.confirmed());
             // A copy that stays would keep replaced objects in memory.
@@ -283,6 +284,9 @@ impl<'a, RT: AsyncRuntime> Leader<'a, RT> {
         for (node, rows) in self.workers.requests.drain(..) {
             self.agenda
                 .report(&self.view.store(), node, rows, self.clock.now());
+        }
+        for (node, rows) in self.workers.fetches.drain(..) {
+            self.agenda.report_fetches(node, rows);
         }
         for source in self.workers.webhooks.drain(..) {
             // An error means that nobody listens.

@@ -16,8 +16,10 @@ use crate::managers;
 use crate::own_addr::OwnAddr;
 use crate::raft::timing;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use tracing::{debug, info};
 use wsw_api::entry::Change;
+use wsw_api::fetch::{Fetch, FetchKey, FetchProgress};
 use wsw_api::gateway::requests::Requests;
 use wsw_api::id::{NodeId, ServiceId, SessionId, SourceId};
 use wsw_api::session::{ManagerFrame, Managers, WorkerFrame, needs_spares, stretch};
@@ -41,8 +43,9 @@ pub struct Workers {
     /// Index of the state that the sessions know.
     index: u64,
     autoscale: Autoscale,
-    /// Reports of gateways and calls of webhooks that the leader loop has not taken yet.
+    /// Reports of gateways and of images, and calls of webhooks, that the leader loop has not taken yet.
     pub requests: Vec<(NodeId, Vec<(ServiceId, Requests)>)>,
+    pub fetches: Vec<(NodeId, Vec<(FetchKey, FetchProgress)>)>,
     pub webhooks: Vec<SourceId>,
     connections: BTreeMap<ConnectionId, Connection>,
     by_node: BTreeMap<NodeId, ConnectionId>,
@@ -79,6 +82,7 @@ impl Workers {
             index: 0,
             autoscale: Autoscale::default(),
             requests: Vec::new(),
+            fetches: Vec::new(),
             webhooks: Vec::new(),
             connections,
             by_node,
@@ -217,6 +221,9 @@ impl Workers {
                         if !received.requests.is_empty() {
                             self.requests.push((node, received.requests));
                         }
+                        if !received.fetches.is_empty() {
+                            self.fetches.push((node, received.fetches));
+                        }
                         self.webhooks.extend(received.webhook);
                         if received.closed {
                             self.close(id);
@@ -354,6 +361,11 @@ impl Workers {
         connection
             .waiting
             .push_back(ManagerFrame::Managers(managers));
+    }
+
+    /// Notes the images that nodes are to fetch ahead.
+    pub fn set_fetches(&mut self, changed: Vec<(NodeId, Vec<Arc<Fetch>>)>) {
+        self.sessions.set_fetches(changed);
     }
 
     /// Sends queued frames and new assignments, as far as the workers accept them.

@@ -10,7 +10,7 @@ import { MILD, badge } from "./problems.js";
 /** @typedef {import("./model.js").Counts} Counts */
 /** @typedef {import("./model.js").Service} Service */
 /** @typedef {import("./plots.js").Usage} Usage */
-/** @typedef {{ Stack: string, Since: string, Number: number, State: string, CreatedAt: string, User: string, Commit: string, Error: string }} Release */
+/** @typedef {{ Stack: string, Since: string, Number: number, State: string, CreatedAt: string, User: string, Commit: string, Error: string, Reach?: string, Remark?: string }} Release */
 
 /** Rows that are shown at once; the search finds the others. */
 const SHOWN = 200;
@@ -152,13 +152,14 @@ export function releaseList(page, stack) {
   const newest = stack ? releases.toSorted((a, b) => b.Number - a.Number) : releases;
   const lines = newest.slice(0, stack ? SHOWN_RELEASES : SHOWN_RELEASES / 2).map((release) => {
     const origin = [ago(release.CreatedAt), release.User, release.Commit.slice(0, 12)].filter(Boolean).join(" · ");
+    const remark = release.Error || release.Remark;
     return h(
       "li",
       {},
       `${stack ? "Release" : harmless(release.Stack)} ${release.Number} `,
-      badge(release.State, release.Error ? "warn" : ""),
+      badge(release.Reach ?? release.State, release.Error || release.Reach ? "warn" : ""),
       h("span.faint", {}, ` ${harmless(origin)}`),
-      release.Error && h("div.faint", {}, harmless(release.Error)),
+      remark && h("div.faint", {}, harmless(remark)),
     );
   });
   return lines.length > 0 && panel(stack ? "Releases of the stack" : "Releases", h("ul.lines", {}, lines));

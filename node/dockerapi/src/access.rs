@@ -51,7 +51,8 @@ pub const OF_TASKS: [&str; 22] = [
 ];
 
 /// Routes for one volume that a manager passes on to its home.
-pub const OF_VOLUMES: [&str; 3] = [
+pub const OF_VOLUMES: [&str; 4] = [
+    "/wsw/volumes/{}/compare",
     "/wsw/volumes/{}/import",
     "/wsw/volumes/{}/export",
     "/wsw/volumes/{}/home",

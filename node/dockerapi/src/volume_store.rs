@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
 use wsw_api::time::Nanos;
+use wsw_api::volume::project::{Merge, Version};
 use wsw_api::volume::transfer::Transfer;
 pub use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
 use wsw_api::volume::{OwnCopy, Snapshot};
@@ -48,6 +49,15 @@ pub trait VolumeStore: Send + Sync + 'static {
     }
     /// Imports or exports a volume. The client learns the outcome from the stream.
     async fn volume_transfer(&self, _transfer: Transfer, _client: RawStream) {}
+    /// Returns what a version of a project would do to a volume. With `accepts`, the volume counts as having it.
+    async fn volume_compare(
+        &self,
+        _name: &str,
+        _version: Version,
+        _accepts: bool,
+    ) -> Result<Merge> {
+        Err(Error::unimplemented("this node compares no volumes"))
+    }
     /// Lists the snapshots of a repository as a node of the swarm sees it, the oldest first.
     async fn volume_snapshots(
         &self,

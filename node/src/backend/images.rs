@@ -105,6 +105,12 @@ impl DaemonBackend {
             Err(_) => (Vec::new(), None),
         };
         named.extend(self.node.runtime.volumes().awaited_images());
+        named.extend(
+            self.node
+                .worker()
+                .into_iter()
+                .flat_map(|it| it.awaited_images()),
+        );
         if let Err(error) = self.store().release_pins(services).await {
             tracing::warn!(%error, "cannot remove the pins of removed services");
         }

@@ -7,6 +7,7 @@ use tokio_util::io::SyncIoBridge;
 use wsw_api::id::JobId;
 use wsw_api::payload::PayloadData;
 use wsw_api::time::Nanos;
+use wsw_api::volume::project::{Merge, Version};
 use wsw_api::volume::transfer::Transfer;
 use wsw_api::volume::{OwnCopy, Snapshot};
 use wsw_api::{Error, NodeId, Result, TaskId};
@@ -35,6 +36,15 @@ impl VolumeStore for DaemonBackend {
         let (volumes, stack) = (self.node.runtime.volumes().clone(), stack.to_owned());
         let left = wsw_archive::files::blocking(move || volumes.paths_left_by(&stack, &next));
         left.await.unwrap_or_default()
+    }
+
+    async fn volume_compare(&self, name: &str, version: Version, accepts: bool) -> Result<Merge> {
+        let (volumes, name) = (self.node.runtime.volumes().clone(), name.to_owned());
+        let merge = wsw_archive::files::blocking(move || {
+            let compared = volumes.compare_with_project(&name, version, accepts);
+            compared.map_err(|error| wsw_api::Error::conflict(format!("volume {name}: {error}")))
+        });
+        merge.await?
     }
 
     fn volume(&self, name: &str) -> Option<Volume> {

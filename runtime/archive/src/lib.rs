@@ -42,6 +42,7 @@ mod header;
 pub mod ignore;
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod listed;
 pub mod local;
 pub mod mirror;
 pub mod path;

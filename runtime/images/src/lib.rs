@@ -34,6 +34,7 @@ mod index;
 mod layers;
 mod layout;
 mod limits;
+mod meter;
 mod module_search;
 mod notes;
 mod progress;
@@ -54,6 +55,7 @@ pub use index::ImageUser;
 pub use layers::export::export;
 pub use layers::pack::Layer;
 pub use layers::written::{WrittenDirectory, changes, size as written_size};
+pub use meter::Meter;
 pub use progress::{MAX_WAITING, Sink};
 pub use registry::{Insecure, Mirrors, RetryPolicy, Transfers, Trust};
 pub use store::{

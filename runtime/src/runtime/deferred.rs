@@ -53,6 +53,7 @@ impl DeferredController {
             task_image::find_or_pull(&runtime.images, &self.request, runtime.is_confined).await?;
         let mut request = crate::process_spec::expanded(&self.request)?;
         Box::pin(runtime.add_labelled(&mut request, &image)).await?;
+        Box::pin(runtime.project_files(&request)).await?;
         let chosen = runtime.choose(&request, image.clone())?;
         if let Some(shipper) = runtime.shipper.get() {
             let url_file = runtime.payloads.keep_log_url(&request).await?;
@@ -68,16 +69,19 @@ impl DeferredController {
 #[async_trait]
 impl Controller for DeferredController {
     async fn prepare(&self) -> Result<()> {
-        self.choose().await?.prepare().await?;
-        match self.paths.get() {
-            Some(paths) => Box::pin(paths.note_prepared()).await,
-            None => Ok(()),
+        let inner = self.choose().await?;
+        if let Some(paths) = self.paths.get() {
+            Box::pin(paths.begin_preparation()).await?;
         }
+        inner.prepare().await
     }
     async fn start(&self) -> Result<ProcessStart> {
         let inner = self.inner()?;
         if let Some(paths) = self.paths.get() {
             Box::pin(paths.confirm()).await?;
+        }
+        if let Some(runtime) = self.runtime.upgrade() {
+            Box::pin(runtime.follow_project(&self.request)).await?;
         }
         inner.start().await
     }

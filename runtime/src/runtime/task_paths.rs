@@ -2,8 +2,9 @@
 
 use crate::executor::TaskRequest;
 use crate::volumes::kept_paths::{self, Identity, KeptPaths, Writer};
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use wsw_api::runtime::{Error, Result};
 
 pub(super) struct TaskPaths {
@@ -12,7 +13,7 @@ pub(super) struct TaskPaths {
     paths: Vec<PathBuf>,
     /// A guest opens its paths when it is prepared, and keeps them wherever they are moved.
     is_guest: bool,
-    opened: OnceLock<Vec<Option<Identity>>>,
+    opened: Mutex<Vec<Option<Identity>>>,
 }
 
 impl TaskPaths {
@@ -26,15 +27,16 @@ impl TaskPaths {
                 writer: Writer::new(request.service, &request.service_labels),
                 paths,
                 is_guest,
-                opened: OnceLock::new(),
+                opened: Mutex::default(),
             })
         })
     }
 
-    pub async fn note_prepared(&self) -> Result<()> {
+    /// Notes what a guest is about to open.
+    pub async fn begin_preparation(&self) -> Result<()> {
         if self.is_guest {
             let opened = kept_paths::identities(self.paths.clone()).await?;
-            self.opened.get_or_init(|| opened);
+            *self.opened.lock() = opened;
         }
         Ok(())
     }
@@ -42,8 +44,9 @@ impl TaskPaths {
     /// Holds the task back if its project has been replaced since it was prepared. A guest fails instead, so that
     /// its successor opens the new paths.
     pub async fn confirm(&self) -> Result<()> {
-        if let Some(opened) = self.opened.get()
-            && *opened != kept_paths::identities(self.paths.clone()).await?
+        let now = kept_paths::identities(self.paths.clone()).await?;
+        if (self.opened.lock().iter().zip(now))
+            .any(|(opened, now)| opened.is_some() && *opened != now)
         {
             let why = "a mounted path was replaced while the task waited for its start";
             return Err(Error::Refused(why.into()));

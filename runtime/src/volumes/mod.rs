@@ -23,6 +23,7 @@ mod paths;
 pub mod pause;
 mod plugin_api;
 mod plugins;
+pub(crate) mod project_files;
 mod restic;
 mod restore;
 mod shadow;

@@ -67,6 +67,7 @@ mod reach_faults;
 mod rebalance;
 mod refused_rules;
 mod registry_trust;
+mod release_promises;
 mod releases;
 pub mod rolling;
 mod rolling_load;

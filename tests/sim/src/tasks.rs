@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use wsw_api::automation::Load;
+use wsw_api::fetch::{FetchKey, FetchProgress};
 use wsw_api::id::{ServiceId, TaskId};
 use wsw_api::object::Template;
 use wsw_api::placeholders::Fields;
@@ -102,6 +103,8 @@ pub struct Tasks {
     /// Services that the leader has announced.
     endpoints: BTreeMap<ServiceId, ServiceEndpoint>,
     templates: BTreeMap<(ServiceId, u64), Arc<Template>>,
+    /// Images that the leader has asked for, and that are not reported yet.
+    fetches: Vec<FetchKey>,
     pub volumes: Volumes,
     /// Number of sessions so far.
     pub sessions: usize,
@@ -128,6 +131,9 @@ impl Tasks {
         self.has_session = true;
         let is_first = assignments.complete && self.set.is_none();
         self.volumes.assign(&assignments, is_first);
+        if let Some(rows) = &assignments.fetches {
+            self.fetches = rows.iter().map(|it| it.key.clone()).collect();
+        }
         let templates = assignments.templates.into_iter();
         (self.templates).extend(templates.map(|it| ((it.service, it.version), it)));
         if assignments.complete {
@@ -319,6 +325,14 @@ impl Tasks {
             self.sent.insert(seq, rows.clone());
             rows
         })
+    }
+
+    /// Reports one of the images that the leader has asked for.
+    pub fn fetched(&mut self) -> Option<WorkerFrame> {
+        Some(WorkerFrame::Fetches(vec![(
+            self.fetches.pop()?,
+            FetchProgress::Ready,
+        )]))
     }
 
     /// Removes the statuses that are committed, up to this number.

@@ -168,9 +168,12 @@ impl Agent {
                 continue;
             }
             let rows = self.tasks.lock().statuses(seq + 1);
+            let fetched = || self.tasks.lock().fetched();
             let frame = if let Some(rows) = rows {
                 seq += 1;
                 WorkerFrame::Statuses { seq, rows }
+            } else if let Some(frame) = fetched() {
+                frame
             } else if described != description() {
                 described = description();
                 WorkerFrame::Describe(Arc::new(described.clone()))

@@ -17,6 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::task::JoinSet;
 use wsw_api::TaskId;
+use wsw_api::fetch::{Fetch, FetchProgress};
 use wsw_api::standalone::state::Activity;
 use wsw_api::standalone::{LastRun, Namespace, Standalone};
 use wsw_runtime::{
@@ -234,6 +235,14 @@ impl Executor for ServiceExecutor {
     }
     fn note_grants(&self, task: TaskRequest) {
         self.0.executor.note_grants(task);
+    }
+
+    async fn fetch(
+        &self,
+        fetch: &Fetch,
+        report: &(dyn Fn(FetchProgress) + Sync),
+    ) -> wsw_api::runtime::Result<()> {
+        self.0.executor.fetch(fetch, report).await
     }
 
     fn note_adopted(&self, task: TaskRequest) {

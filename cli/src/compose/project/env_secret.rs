@@ -27,14 +27,41 @@ pub struct EnvSecret {
 impl EnvSecret {
     /// Returns none for a secret without variables.
     pub(super) fn parse(content: &[u8], directory: &Path) -> Result<Option<Self>, String> {
-        let text = crate::text_file::decode(content.to_vec()).map_err(|why| why.to_string())?;
-        let (text, mut values) = (text.replace("\r\n", "\n"), Values::new());
-        let statements = dotenv::parse(&text, &Variables::default(), &mut values)?;
+        let mut values = Values::new();
+        let statements = Self::statements(content, &mut values)?;
         Ok((!values.is_empty()).then(|| Self {
             values,
             statements,
             directories: vec![directory.to_owned()],
         }))
+    }
+
+    /// Returns the content of a secret in which single variables take the place of its own. They come first, since its
+    /// others may use them.
+    pub fn with_overrides(content: &[u8], overrides: &Values) -> Result<Vec<u8>, String> {
+        let quoted = |(name, value): (&String, &String)| {
+            let escapes = [
+                ('\\', "\\\\"),
+                ('"', "\\\""),
+                ('$', "\\$"),
+                ('\n', "\\n"),
+                ('\r', "\\r"),
+            ];
+            let escaped = (escapes.iter()).fold(value.clone(), |text, it| text.replace(it.0, it.1));
+            format!("{name}=\"{escaped}\"\n")
+        };
+        let statements = Self::statements(content, &mut overrides.clone())?.into_iter();
+        let others = statements.filter(|it| !overrides.contains_key(&it.0));
+        let lines = overrides
+            .iter()
+            .map(quoted)
+            .chain(others.map(|it| it.1 + "\n"));
+        Ok(lines.collect::<String>().into_bytes())
+    }
+
+    fn statements(content: &[u8], values: &mut Values) -> Result<Vec<(String, String)>, String> {
+        let text = crate::text_file::decode(content.to_vec()).map_err(|why| why.to_string())?;
+        dotenv::parse(&text.replace("\r\n", "\n"), &Variables::default(), values)
     }
 
     fn own_files(&self) -> impl Iterator<Item = PathBuf> {
@@ -125,5 +152,22 @@ impl EnvSecret {
 
     fn variables(&self) -> Variables {
         Variables::new(self.values.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_single_variable_keeps_each_character_and_counts_in_others() {
+        let value = "a \"b\" 'c' $d ${e} \\n \\$ #f\r\n\\";
+        let overrides = [("WORD".to_owned(), value.to_owned())].into();
+        let content = EnvSecret::with_overrides(b"WORD=old\r\nURL=db:${WORD}\r\n", &overrides);
+        let secret = EnvSecret::parse(&content.unwrap(), Path::new(""))
+            .unwrap()
+            .unwrap();
+        assert_eq!(secret.values["WORD"], value);
+        assert_eq!(secret.values["URL"], format!("db:{value}"));
     }
 }

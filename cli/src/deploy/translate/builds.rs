@@ -54,6 +54,8 @@ pub(in crate::deploy) enum Source {
     },
     /// File or directory that tasks mount, and the paths in it that volumes hide.
     Files(PathBuf, Vec<PathBuf>),
+    /// A writable path, and its files that follow the project.
+    Followed(PathBuf, Vec<wsw_archive::listed::Listed>),
 }
 
 impl Build {

@@ -28,7 +28,6 @@ use wsw_api::payload::PayloadKind;
 use wsw_engine_types::release::ReleaseRequest;
 
 pub(super) use builds::{Build, Source};
-pub(super) use mounts::MOUNTED;
 pub(super) use paths::{Earlier, ProjectPath};
 
 use crate::compose::{

@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
-use wsw_api::{labels::IMAGE_MOUNT, payload::PayloadKind};
+use wsw_api::{labels::IMAGE_MOUNT, payload::PayloadKind, volume::project::IN_IMAGE};
 
 use super::{Build, Moved, Source, Translation, paths::slashed};
 use crate::{
@@ -21,8 +21,6 @@ use crate::{
     platform,
 };
 
-/// Path of the files in an image that was made for a mount.
-pub(in crate::deploy) const MOUNTED: &str = "files";
 const API_SOCKET: &str = "/var/run/docker.sock";
 
 impl Translation<'_> {
@@ -124,7 +122,7 @@ impl Translation<'_> {
         let name = shown(path, &self.project.directory);
         let mut all = Vec::new();
         if let Some(root) = root {
-            all.push(self.mount_of(field, (root, path), (target, read_only))?);
+            all.push(self.mount_of((service, field), (root, path), (target, read_only))?);
         } else if self
             .written()
             .any(|it| path.starts_with(it) || (self.node.is_some() && it.starts_with(path)))
@@ -145,7 +143,7 @@ impl Translation<'_> {
         for inner in &below {
             let rest = inner.strip_prefix(path).map(slashed).unwrap_or_default();
             let target = format!("{}/{rest}", target.trim_end_matches('/'));
-            all.push(self.mount_of(field, (inner, inner), (&target, read_only))?);
+            all.push(self.mount_of((service, field), (inner, inner), (&target, read_only))?);
         }
         Ok(Some(all))
     }
@@ -189,7 +187,7 @@ impl Translation<'_> {
         }
         let image = format!("{project}-{key}:latest");
         service.to["labels"][format!("{IMAGE_MOUNT}{target}")] =
-            format!("{image} {MOUNTED}").into();
+            format!("{image} {IN_IMAGE}").into();
         self.add_build(Build::new(
             name,
             image,

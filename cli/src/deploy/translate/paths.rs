@@ -5,18 +5,23 @@
 
 use std::{
     collections::BTreeSet,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
 use serde_json::{Value, json};
-use wsw_api::volume::transfer::PROJECT_PATH;
+use wsw_api::{
+    labels::PROJECT_FILES,
+    volume::{project::TRACKED, transfer::PROJECT_PATH},
+};
 use wsw_archive::mirror::ONE_FILE;
 
-use super::{Translation, mounts::key};
+use super::{Build, Moved, Source, Translation, mounts::key};
 use crate::compose::{
     convert::Namespace,
     project::{IS_RELATIVE, absolute, entries, items},
 };
+use crate::{deploy::followed::Followed, errors::os_text};
 
 /// What a stack has from earlier deployments.
 #[derive(Default)]
@@ -29,6 +34,10 @@ pub(in crate::deploy) struct Earlier {
     pub writers: BTreeSet<(String, String)>,
     /// Paths of nodes that its services write to.
     pub binds: BTreeSet<PathBuf>,
+    /// Volumes whose files follow the project.
+    pub followed: BTreeSet<String>,
+    /// The project is the checkout of a source, so all of its files are in Git.
+    pub is_checkout: bool,
 }
 
 /// A path that has a volume of its own.
@@ -40,6 +49,9 @@ pub(in crate::deploy) struct ProjectPath {
     pub name: String,
     pub local: PathBuf,
     pub volume: String,
+    /// None if it has only data, or is too large.
+    pub followed: Option<Followed>,
+    pub is_too_large: bool,
 }
 
 impl Translation<'_> {
@@ -141,7 +153,7 @@ impl Translation<'_> {
     /// Returns the mount of a path in the volume of `root`.
     pub(super) fn mount_of(
         &mut self,
-        field: &str,
+        (service, field): (&mut Moved, &str),
         (root, path): (&Path, &Path),
         (target, read_only): (&str, bool),
     ) -> Result<Value, String> {
@@ -175,18 +187,68 @@ impl Translation<'_> {
             "type": "volume", "source": volume, "target": target, "read_only": read_only,
             "volume": {"nocopy": true, "subpath": subpath},
         });
-        // Messages name a service that writes.
-        self.paths.retain(|it| it.volume != volume || read_only);
-        if !self.paths.iter().any(|it| it.volume == volume) {
-            self.paths.push(ProjectPath {
-                field: field.to_owned(),
-                name,
-                local: root.to_owned(),
-                volume,
-            });
+        let at = match self.paths.iter().position(|it| it.volume == volume) {
+            Some(at) => at,
+            None => self.add_path(field, (root, name), volume)?,
+        };
+        if let Some(own) = self.paths.get_mut(at) {
+            // Messages name a service that writes.
+            if !read_only {
+                field.clone_into(&mut own.field);
+            }
+            if let Some(followed) = &own.followed {
+                let kind = if followed.is_tracked { TRACKED } else { "" };
+                service.to["labels"][format!("{PROJECT_FILES}{}", own.volume)] =
+                    format!("{} {kind}", image_of(&self.project.name, &own.name)).into();
+            }
         }
         Ok(mount)
     }
+
+    /// Adds a path, and the build of the files that follow the project. Returns its index.
+    fn add_path(
+        &mut self,
+        field: &str,
+        (root, name): (&Path, String),
+        volume: String,
+    ) -> Result<usize, String> {
+        let found = match Followed::of(root, &self.roots_below(root), self.earlier.is_checkout) {
+            // Containers have written it, so it is data.
+            Err(error)
+                if error.kind() == ErrorKind::PermissionDenied
+                    && !self.earlier.followed.contains(&volume) =>
+            {
+                None
+            }
+            found => Some(found.map_err(|error| format!("{field}: {name}: {}", os_text(&error)))?),
+        };
+        let is_too_large = matches!(found, Some(None));
+        let followed = found
+            .flatten()
+            .filter(|it| it.has_any() || self.earlier.followed.contains(&volume));
+        if let Some(followed) = &followed {
+            let source = Source::Followed(root.to_owned(), followed.files.clone());
+            self.add_build(Build::new(
+                &name,
+                image_of(&self.project.name, &name),
+                source,
+            ));
+        }
+        self.paths.push(ProjectPath {
+            field: field.to_owned(),
+            name,
+            local: root.to_owned(),
+            volume,
+            followed,
+            is_too_large,
+        });
+        Ok(self.paths.len() - 1)
+    }
+}
+
+/// Names the image with the files of a writable path. Another service may mount the same path as an image.
+fn image_of(project: &str, path: &str) -> String {
+    format!("{project}-{}:followed", key(path))
 }
 
 pub(super) fn slashed(path: &Path) -> String {

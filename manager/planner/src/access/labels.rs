@@ -59,7 +59,8 @@ impl Asks<'_> {
                     self.add(field, Ask::Grant(Grant::Metadata));
                 }
             }
-            Id::IMAGE_MOUNT => {
+            // It changes only a volume that the service mounts.
+            Id::IMAGE_MOUNT | Id::PROJECT_FILES => {
                 let image = value.split(' ').next().unwrap_or_default();
                 self.add(field, Ask::Image(image.to_owned()));
             }
@@ -107,6 +108,7 @@ impl Asks<'_> {
             | Id::UPDATE_STAGES
             | Id::UPDATE_HOLD
             | Id::UPDATE_MAX_ERRORS
+            | Id::UPDATE_FETCH
             | Id::FOLLOW
             | Id::FOLLOW_ZONE
             | Id::FOLLOW_AGE

@@ -58,7 +58,9 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
             user.require_stack(stack)?;
             match **write {
                 SourceWrite::SetPaused(_) | SourceWrite::Sync(Request::Again) => Ok(()),
-                SourceWrite::Sync(Request::Forced) => needs(Role::Deploy),
+                SourceWrite::Sync(Request::Forced) | SourceWrite::SetVariables(_) => {
+                    needs(Role::Deploy)
+                }
                 // The leader connects to the address, and reads the secrets.
                 SourceWrite::Add(_)
                 | SourceWrite::Update(_)

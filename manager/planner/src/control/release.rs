@@ -85,8 +85,20 @@ pub(super) fn stage(
     if crate::encoding::size(parts) > STAGED_BYTES {
         return Err(invalid("Services: too large for one entry"));
     }
+    let source = view
+        .source(stack)
+        .filter(|_| view.knows(Feature::SourceVariables));
+    let attempt = source
+        .and_then(|it| it.running())
+        .filter(|it| it.user.name == release.user);
+    let variables = match release.restores {
+        Some(number) => view.release(stack, number).map(|it| &it.head.variables),
+        None => source.map(|it| &it.variables),
+    };
     let head = Release {
         created_at: now,
+        variables: variables.cloned().unwrap_or_default(),
+        log: attempt.map(|it| it.log_id()),
         ..changed(release, State::Staged, None, now)
     };
     done(vec![Change::PutRelease(Arc::new(head), parts.to_vec())])
@@ -104,8 +116,12 @@ pub(super) fn begin(
         view.service_by_name(name).map(|it| it.meta.version) == *seen
     };
     match staged {
-        Some(it) if it.head.id == id && versions.iter().all(is_as_seen) => {
-            done(vec![put(changed(&it.head, State::Deploying, None, now))])
+        Some(it)
+            if it.head.id == id && !it.head.is_preparing && versions.iter().all(is_as_seen) =>
+        {
+            let begun = put(changed(&it.head, State::Deploying, None, now));
+            let variables = super::sources::restore_variables(view, &it.head);
+            done([begun].into_iter().chain(variables).collect())
         }
         _ => Err(overtaken(stack)),
     }
@@ -150,6 +166,7 @@ pub(crate) fn changed(
         state,
         since: now,
         failure,
+        fetching: Default::default(),
         ..head.clone()
     }
 }

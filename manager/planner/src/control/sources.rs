@@ -5,15 +5,18 @@
 use super::{Decision, access, release};
 use crate::refusal::out_of_sequence;
 use crate::{Mint, Store};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::access::{Role, User, command, stack_of};
 use wsw_api::entry::{Change, Outcome as Answer};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::id::{SourceId, UserId};
-use wsw_api::payload::{Payload, PayloadKind};
-use wsw_api::release::State;
-use wsw_api::source::{Attempt, Outcome, Request, Settings, Source, SourceWrite};
+use wsw_api::payload::{Payload, PayloadData, PayloadKind};
+use wsw_api::release::{Release, State};
+use wsw_api::source::{
+    Attempt, MAX_VARIABLE_BYTES, Outcome, Request, Settings, Source, SourceWrite,
+};
 use wsw_api::time::{SECOND, Time};
 use wsw_api::volume::cut;
 
@@ -68,6 +71,16 @@ pub(super) fn handle(
             );
             (source.request, source.error) = (Some(*request), None);
         }
+        SourceWrite::SetVariables(changes) => {
+            view.require(Feature::SourceVariables)?;
+            set_variables(&mut source, changes)?;
+            end(
+                view,
+                &mut source,
+                Outcome::Postponed("a variable was changed".into()),
+            );
+            (source.request, source.error) = (Some(Request::Again), None);
+        }
         SourceWrite::SetPaused(is_paused) => {
             if *is_paused {
                 end(
@@ -104,6 +117,57 @@ pub(super) fn handle(
     }
     source.version += 1;
     Ok(set(stack, Some(source)))
+}
+
+fn set_variables(
+    source: &mut Source,
+    changes: &BTreeMap<String, Option<PayloadData>>,
+) -> Result<()> {
+    for (name, value) in changes {
+        let is_valid = |it: char| it.is_ascii_alphanumeric() || "_.-".contains(it);
+        if name.is_empty() || !name.chars().all(is_valid) {
+            return Err(Error::invalid(
+                "the name of a variable has only letters, digits and _.-",
+            ));
+        }
+        match value {
+            Some(value) if value.reveal().contains(&0) => {
+                return Err(Error::invalid(format!(
+                    "variable {name}: it has a zero byte"
+                )));
+            }
+            Some(value) => drop(source.variables.insert(name.clone(), value.clone())),
+            None if source.variables.remove(name).is_some() => {}
+            None => {
+                return Err(Error::not_found(format!(
+                    "variable {name} was not set with wsw source env"
+                )));
+            }
+        }
+    }
+    let sizes = source
+        .variables
+        .iter()
+        .map(|(name, value)| name.len() + value.reveal().len());
+    match sizes.sum::<usize>() > MAX_VARIABLE_BYTES {
+        true => Err(Error::invalid(format!(
+            "the variables have at most {MAX_VARIABLE_BYTES} bytes; put large ones into --env-secret"
+        ))),
+        false => Ok(()),
+    }
+}
+
+/// Gives a source the variables of the release that its stack goes back to.
+pub(super) fn restore_variables(view: &Store, release: &Release) -> Option<Change> {
+    let source = view
+        .source(&release.stack)
+        .filter(|_| release.restores.is_some())?;
+    let restored = Source {
+        variables: release.variables.clone(),
+        ..(**source).clone()
+    };
+    (restored != **source)
+        .then(|| Change::SetSource(source.stack.clone(), Some(Arc::new(restored))))
 }
 
 /// Pauses a source for a restore, or resumes it.

@@ -16,7 +16,9 @@ use super::peers::KnownPeers;
 use crate::backup_keys;
 use crate::store::{Store, has_gateway};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use wsw_api::feature::Feature;
+use wsw_api::fetch::Fetch;
 use wsw_api::id::{NetworkId, NodeId, ServiceId, SessionId, TaskId};
 use wsw_api::network::NetworkAddress;
 use wsw_api::offline::Offline;
@@ -76,6 +78,8 @@ pub(super) struct AssignmentSet {
     exposed_paths: BTreeSet<String>,
     /// Answer to the worker's last list of stray copies, until it is sent.
     pub(super) superseded: Option<Vec<CopyId>>,
+    /// The images that the worker is to fetch ahead have changed.
+    pub(super) lacks_fetches: bool,
     /// Last change of the endpoints that the worker has.
     endpoints_seen: u64,
     peers: KnownPeers,
@@ -115,6 +119,7 @@ impl AssignmentSet {
             dirty_volumes: BTreeSet::new(),
             exposed_paths: BTreeSet::new(),
             superseded: None,
+            lacks_fetches: false,
             endpoints_seen: 0,
             peers: KnownPeers::default(),
             gateway_seen: None,
@@ -201,6 +206,7 @@ impl AssignmentSet {
             || !self.dirty_volumes.is_empty()
             || !self.exposed_paths.is_empty()
             || self.superseded.is_some()
+            || self.lacks_fetches
             || self.flush_at(tables).is_some_and(|at| at <= now)
     }
 
@@ -208,7 +214,7 @@ impl AssignmentSet {
     pub(super) fn frames(
         &mut self,
         view: &Store,
-        node: NodeId,
+        (node, fetches): (NodeId, &[Arc<Fetch>]),
         tables: &mut Tables,
         now: Time,
     ) -> Vec<Assignments> {
@@ -230,6 +236,10 @@ impl AssignmentSet {
         }
         for path in std::mem::take(&mut self.exposed_paths) {
             frames.for_dependency(path.len()).exposed_paths.push(path);
+        }
+        if std::mem::take(&mut self.lacks_fetches) || (complete && !fetches.is_empty()) {
+            let frame = frames.for_dependency(crate::encoding::size(fetches));
+            frame.fetches = Some(fetches.to_vec());
         }
         self.volumes(view, node, &mut frames);
         if complete {

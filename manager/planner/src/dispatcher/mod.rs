@@ -50,6 +50,7 @@ use wsw_api::automation::Load;
 use wsw_api::entry::Change;
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::{Feature, announced};
+use wsw_api::fetch::{Fetch, FetchKey, FetchProgress};
 use wsw_api::gateway::requests::Requests;
 use wsw_api::id::{NodeId, ServiceId, SessionId, SourceId};
 use wsw_api::object::{Node, NodeDescription, NodeState, NodeStatus};
@@ -106,6 +107,8 @@ pub struct Effects {
     /// Reports of its gateway, for [`crate::Agenda::report`].
     pub requests: Vec<(ServiceId, Requests)>,
     pub webhook: Option<SourceId>,
+    /// For [`crate::Agenda::report_fetches`].
+    pub fetches: Vec<(FetchKey, FetchProgress)>,
 }
 
 /// All sessions of a leader.
@@ -136,6 +139,8 @@ pub struct Sessions {
     described: BTreeMap<NodeId, Arc<NodeDescription>>,
     /// Nodes whose daemons have stopped, each with the time until which its machine counts as up.
     away: BTreeMap<NodeId, Time>,
+    /// Images that nodes are to fetch ahead.
+    fetches: BTreeMap<NodeId, Vec<Arc<Fetch>>>,
 }
 
 /// One worker's session.
@@ -369,6 +374,7 @@ impl Sessions {
             }
             // Reports about other than the updates in progress are ignored, so they need no limit.
             WorkerFrame::Requests(rows) => received.requests = rows,
+            WorkerFrame::Fetches(rows) => received.fetches = rows,
             WorkerFrame::Webhook(source) => received.webhook = Some(source),
             WorkerFrame::Wake(service) => {
                 self.tables.await_service(service, node);

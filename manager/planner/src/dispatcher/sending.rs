@@ -5,11 +5,28 @@
 
 use super::{NEVER, Sessions};
 use crate::Store;
+use std::sync::Arc;
+use wsw_api::fetch::Fetch;
 use wsw_api::id::NodeId;
 use wsw_api::session::Assignments;
 use wsw_api::time::Time;
 
 impl Sessions {
+    /// Takes over [`crate::Agenda::take_fetches`].
+    pub fn set_fetches(&mut self, changed: Vec<(NodeId, Vec<Arc<Fetch>>)>) {
+        for (node, rows) in changed {
+            match rows.is_empty() {
+                true => self.fetches.remove(&node),
+                false => self.fetches.insert(node, rows),
+            };
+            if let Some(session) = self.live.get_mut(&node) {
+                session.sent.lacks_fetches = true;
+                self.unsent.insert(node);
+                self.quiet_until = Time(0);
+            }
+        }
+    }
+
     /// Nodes with frames to send now.
     pub fn pending(&mut self, now: Time) -> Vec<NodeId> {
         if now < self.quiet_until {
@@ -53,7 +70,10 @@ impl Sessions {
         };
         self.unsent.remove(&node);
         let flush_at = session.sent.flush_at(&self.tables).filter(|_| !is_new);
-        let frames = session.sent.frames(view, node, &mut self.tables, now);
+        let fetches = self.fetches.get(&node).map_or(&[][..], Vec::as_slice);
+        let frames = session
+            .sent
+            .frames(view, (node, fetches), &mut self.tables, now);
         if session.sent.flush_at(&self.tables) != flush_at {
             self.tables_quiet_until = Time(0);
         }

@@ -385,14 +385,26 @@ pub(crate) fn suitable_nodes(view: &Store, spec: &ServiceSpec) -> BTreeMap<NodeI
     let (pipeline, mut table) = (Pipeline::new(view, &template), Table::new(view));
     table.count_generic(view);
     let is_allowed = |row: &&Row<'_>| {
-        let mut lasting = [Filter::Constraints, Filter::Platform].into_iter();
-        lasting.all(|filter| pipeline.passes(filter, view, row, 0))
+        LASTING
+            .iter()
+            .all(|filter| pipeline.passes(*filter, view, row, 0))
     };
     let allowed = table.rows.iter().filter(is_allowed);
     allowed
         .map(|row| (row.node.id, pipeline.check(view, row, 0).is_none()))
         .collect()
 }
+
+/// True unless the constraints or the platforms of a template rule a node out.
+pub(super) fn is_allowed(view: &Store, template: &Template, node: &Arc<Node>) -> bool {
+    let (pipeline, row) = (Pipeline::new(view, template), Row::new(view, node));
+    LASTING
+        .iter()
+        .all(|filter| pipeline.passes(*filter, view, &row, 0))
+}
+
+/// Filters whose verdict does not change with the tasks or the state of a node.
+const LASTING: [Filter; 2] = [Filter::Constraints, Filter::Platform];
 
 /// Plugins that a template requires: a runtime named by a label, and volume drivers. A runtime
 /// given as a path is checked on the node.

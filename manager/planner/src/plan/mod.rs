@@ -18,6 +18,7 @@ mod converged;
 mod cron;
 mod demands;
 pub mod diagnosis;
+mod drain;
 mod emit;
 mod filter;
 mod generic;
@@ -69,6 +70,8 @@ mod cron_tests;
 mod demand_tests;
 #[cfg(test)]
 mod diagnosis_tests;
+#[cfg(test)]
+mod fetch_tests;
 #[cfg(test)]
 mod fit_tests;
 #[cfg(test)]
@@ -123,8 +126,9 @@ pub(crate) use job::skip as skip_job;
 pub use stale::is_current;
 pub(crate) use stale::replaces_tasks;
 pub use update::Reports;
-pub(crate) use update::{STALLED, judged};
+pub(crate) use update::{STALLED, behind, judged};
 
+use crate::fetches::{Asked, Fetched};
 use crate::{Mint, Store};
 use addresses::Addresses;
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,6 +169,8 @@ pub struct Dirty {
     pub backlogs: BTreeMap<ServiceId, Backlog>,
     /// What the gateways have counted for these updates. No mark either.
     pub reports: Reports,
+    /// What the nodes have answered about images; none if they cannot be asked. No mark either.
+    pub fetched: Option<Fetched>,
 }
 
 impl Dirty {
@@ -207,6 +213,8 @@ pub struct Plan {
     pub held: BTreeMap<ServiceId, Option<ServiceId>>,
     /// What is left of each update in progress, of the services that were checked.
     pub backlogs: BTreeMap<ServiceId, Backlog>,
+    /// Images that nodes are to fetch for the slots that were checked.
+    pub fetches: BTreeMap<ServiceId, Asked>,
 }
 
 impl Plan {
@@ -280,7 +288,12 @@ pub fn plan(view: &Store, dirty: &Dirty, now: Time, mint: &mut Mint<'_>) -> Plan
         .iter_mut()
         .filter_map(|work| Some((work.service.id, work.backlog.take()?)))
         .collect();
+    let fetches = works
+        .iter_mut()
+        .map(|work| (work.service.id, std::mem::take(&mut work.fetches)))
+        .collect();
     Plan {
+        fetches,
         pieces: emit::pieces(works, mint),
         wakes,
         partial,
@@ -351,6 +364,7 @@ fn orchestrate<'a>(
     let new_work = || {
         let mut work = Work::new(view, service, now);
         (work.earlier, work.reports) = (earlier, Some(&dirty.reports));
+        work.fetched = dirty.fetched.as_ref();
         work
     };
     // Which slots are within a stage depends on all of them.

@@ -175,7 +175,7 @@ impl std::fmt::Display for Obstacle {
 }
 
 /// True if a task writes to a claimed volume that its successor would mount, too.
-fn keeps_volume(work: &Work<'_>, task: &Task) -> bool {
+pub(super) fn keeps_volume(work: &Work<'_>, task: &Task) -> bool {
     let (view, spec) = (work.view, &work.service.spec);
     let Some(old) = Mounted::of_task(view, task) else {
         return false;

@@ -186,6 +186,7 @@ pub(super) struct Batch<'t> {
     copies: Vec<u32>,
     failed: Vec<u32>,
     packs: bool,
+    prepared: BTreeSet<NodeId>,
 }
 
 impl<'t> Batch<'t> {
@@ -228,6 +229,7 @@ impl<'t> Batch<'t> {
             copies,
             failed,
             packs: is_binpack(&work.service.spec.annotations.labels),
+            prepared: work.prepared.clone(),
         }
     }
 
@@ -416,7 +418,16 @@ impl<'t> Batch<'t> {
             root.add(
                 &values,
                 copies,
-                fits.then(|| Key::new(self.packs, failed, copies, row, at)),
+                fits.then(|| {
+                    Key::new(
+                        self.packs,
+                        self.prepared.contains(&row.node.id),
+                        failed,
+                        copies,
+                        row,
+                        at,
+                    )
+                }),
             );
         }
         root.finish();
@@ -456,7 +467,7 @@ impl<'t> Batch<'t> {
             let failed = failed.get(at).copied().unwrap_or(0);
             pipeline
                 .still_fits(view, row, *copies)
-                .then(|| Key::new(*packs, failed, *copies, row, at))
+                .then(|| Key::new(*packs, false, failed, *copies, row, at))
         });
         let row = table.rows.get(taken?)?;
         table.budgets.take(self.template);

@@ -2,8 +2,8 @@
 //!
 //! Owns: replacing tasks (restart, update, node problems) and starting successors.
 //! Invariants: S1 after a step at most one task of a slot is wanted, except for the old task of a
-//! `start-first` update or of a move (`rebalance.rs`), which runs until its successor does, on a node
-//! that it can stay on; S2 any other successor starts when its predecessor has terminated, is unreachable
+//! `start-first` update or drain, or of a move (`rebalance.rs`), which runs until its successor
+//! does; S2 any other successor starts when its predecessor has terminated, is unreachable
 //! or overdue; S3 a task that runs is replaced for its template only as far as the update's budget allows.
 //! ```text
 //!   wanted ──ends──────────> shutdown + successor (ready, after the delay) ──> running
@@ -17,7 +17,7 @@ use super::filter::Pipeline;
 use super::nodes::Verdict;
 use super::restart::{self, After, Cause};
 use super::work::{Create, Judgement, Work};
-use super::{history, overlap::Overlap, rebalance, update::Rollout};
+use super::{drain, history, overlap::Overlap, rebalance, update::Rollout};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use wsw_api::id::{NodeId, TaskId};
@@ -116,7 +116,8 @@ pub(super) fn step<'a>(
         return Occupant::Nothing;
     }
     wanted.sort_by_cached_key(|task| rank(work, task));
-    let moving = rebalance::successor(work, &mut wanted);
+    let draining = drain::successor(work, &mut wanted);
+    let moving = draining.or_else(|| rebalance::successor(work, &mut wanted));
     let mut held = Occupant::Nothing;
     if let Some((current, extra)) = wanted.split_first() {
         let overlapping = moving.or_else(|| overlapping(work, current, extra, home, rollout));
@@ -135,7 +136,11 @@ pub(super) fn step<'a>(
             .copied()
             .filter(|task| overlapping != Some(task.id))
             .collect();
-        match advance(work, &others, current, home, rollout) {
+        let next = match draining {
+            Some(_) => Next::Stays,
+            None => advance(work, &others, current, home, rollout),
+        };
+        match next {
             Next::Stays => held = Occupant::Kept,
             Next::Goes => {}
             Next::Replaced(create) | Next::Joined(create) => {
@@ -152,7 +157,7 @@ pub(super) fn step<'a>(
 }
 
 /// Returns the old task of a `start-first` update that continues to serve: the slot's new task does
-/// not run yet, or has to leave its node already.
+/// not run yet, has to leave its node already, or has not been judged while no other old one runs.
 fn overlapping(
     work: &mut Work<'_>,
     current: &Task,
@@ -164,11 +169,12 @@ fn overlapping(
         return None;
     }
     let has_to_leave = (work.verdict_of(current)).is_some_and(|it| it != Verdict::Fine);
-    if current.status.state == TaskState::Running && !has_to_leave {
-        return None;
-    }
     let serves = |task: &&&Arc<Task>| task.status.state == TaskState::Running;
     let old = extra.iter().find(serves)?;
+    let has_taken_over = current.status.state == TaskState::Running && !has_to_leave;
+    if has_taken_over && !rollout.is_last_good(work, old) {
+        return None;
+    }
     if work.verdict_of(old) != Some(Verdict::Fine) {
         return None;
     }
@@ -252,6 +258,7 @@ fn advance<'a>(
             stay(work, tasks, task);
             Next::Stays
         }
+        Some(_) if drain::starts_first(work, task) => Next::Joined(restart::beside(work, task)),
         Some(trouble) => replaced(leave(work, tasks, task, trouble, home)),
     }
 }
@@ -277,6 +284,10 @@ fn update<'a>(
     if let Some(lack) = lack_of_successor(work, task, home) {
         rollout.hold_for(format!("waits for a node, for lack of {lack}"));
         work.wake_at(work.now.after(LACK_INTERVAL));
+        stay(work, tasks, task);
+        return Next::Stays;
+    }
+    if rollout.is_last_good(work, task) || rollout.awaits_images(work, task) {
         stay(work, tasks, task);
         return Next::Stays;
     }

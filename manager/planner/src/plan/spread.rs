@@ -23,13 +23,28 @@ pub(super) struct Key {
 
 impl Key {
     /// With `packs` the node with the least room comes first, then that with the most tasks.
-    pub(super) fn new(packs: bool, failures: u32, copies: u32, row: &Row<'_>, at: usize) -> Self {
+    /// A node that `is_prepared` has fetched the images, and comes before others with as many copies.
+    pub(super) fn new(
+        packs: bool,
+        is_prepared: bool,
+        failures: u32,
+        copies: u32,
+        row: &Row<'_>,
+        at: usize,
+    ) -> Self {
         Self {
             failures: if failures < MAX_FAILURES { 0 } else { failures },
             rank: if packs {
                 (row.room(), u32::MAX - row.active)
             } else {
-                (copies, row.active)
+                (
+                    copies,
+                    if is_prepared {
+                        0
+                    } else {
+                        row.active.saturating_add(1)
+                    },
+                )
             },
             at,
         }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use wsw_api::feature::Feature;
 use wsw_api::gateway::requests::failure_in;
 use wsw_api::id::TaskId;
+use wsw_api::labels::POST_START;
 use wsw_api::object::{Service, UpdateState};
 use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::{RestartCondition, UpdateConfig};
@@ -107,7 +108,8 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
     }
     let is_at_work = |task: &Task| match task.status.state {
         TaskState::Preparing => task.status.err.is_empty(),
-        TaskState::Starting => true,
+        // A health check gives up by itself, and a hook does not.
+        TaskState::Starting => !spec.task.container.labels.contains_key(POST_START),
         TaskState::Running => spec.mode.is_job(),
         _ => false,
     };
@@ -124,9 +126,13 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
                 |status| status.message.clone(),
             ),
     };
-    let since = progress.max(stage.map(|stage| stage.since));
+    let begun = new().filter(|task| task.attempts == 0 && task.is_placed());
+    let begun = begun.map(|task| task.meta.updated_at).max();
+    let since = progress.max(begun).max(stage.map(|stage| stage.since));
     let since = since.unwrap_or(written).max(written).after(config.delay);
-    let is_held = stage.is_some_and(|stage| stage.held_since.is_some());
+    let update = service.update_status.as_ref().and_then(|it| it.progress);
+    let is_held = stage.is_some_and(|stage| stage.held_since.is_some())
+        || update.is_some_and(|it| it.is_fetching);
     Standing::Waits {
         why,
         since: Some(since).filter(|_| !is_held && !new().any(is_at_work)),
@@ -204,13 +210,15 @@ pub(crate) fn has_failed(view: &Store, service: &Service) -> bool {
         task.running_at.is_some()
             || matches!(task.status.state, TaskState::Running | TaskState::Complete)
     };
-    matches!(
+    let is_paused = matches!(
         state,
         Some(UpdateState::Paused | UpdateState::RollbackPaused)
-    ) || (view.has_troubled_tasks(&service.id)
-        && view.knows(Feature::UpdateProgress)
-        && own().any(|task| Cause::of(task) == Cause::Task)
-        && !own().any(|task| has_run(task)))
+    );
+    (is_paused && service.way_back().is_none())
+        || (view.has_troubled_tasks(&service.id)
+            && view.knows(Feature::UpdateProgress)
+            && own().any(|task| Cause::of(task) == Cause::Task)
+            && !own().any(|task| has_run(task)))
 }
 
 /// True if a task that exits with 0 is not replaced.

@@ -13,6 +13,7 @@ use super::stale::Difference;
 use super::together;
 use super::update::Reports;
 use crate::constraint::Constraint;
+use crate::fetches::{Asked, Fetched};
 use crate::volumes::{self, Mounted};
 use crate::{Store, joins};
 use std::borrow::Cow;
@@ -139,6 +140,10 @@ pub(super) struct Work<'a> {
     pub(super) earlier: Option<&'a Arc<Service>>,
     pub(super) kept: Option<Box<Work<'a>>>,
     pub(super) reports: Option<&'a Reports>,
+    pub(super) fetched: Option<&'a Fetched>,
+    /// Images that nodes are to fetch, and the nodes whose tasks this plan stops because they have them.
+    pub(super) fetches: Asked,
+    pub(super) prepared: BTreeSet<NodeId>,
     constraints: Option<Vec<Constraint>>,
     seen: BTreeMap<NodeId, NodeFacts>,
     differences: BTreeMap<u64, Difference>,
@@ -191,6 +196,9 @@ impl<'a> Work<'a> {
             earlier: None,
             kept: None,
             reports: None,
+            fetched: None,
+            fetches: Asked::new(),
+            prepared: BTreeSet::new(),
             constraints,
             seen: BTreeMap::new(),
             differences: BTreeMap::new(),

@@ -43,6 +43,10 @@ impl Stacks {
         self.marked.extend(due.is_busy.then(|| stack.to_owned()));
     }
 
+    pub fn wake_now(&mut self, stack: String) {
+        self.wakes.insert(stack, Time(0));
+    }
+
     pub fn next_wake(&self) -> Option<Time> {
         self.wakes.values().min().copied()
     }

@@ -17,7 +17,10 @@ pub(super) fn trim(view: &Store, stack: &str, now: Time, due: &mut Due) {
         .partition(|it| it.head.state == State::Staged);
     let is_deploying = !staged.is_empty();
     let mut is_abandoned = |it: &StoredRelease| due.has_come(it.head.since.after(ABANDONED), now);
-    let mut gone: Vec<_> = staged.into_iter().filter(|it| is_abandoned(it)).collect();
+    let mut gone: Vec<_> = staged
+        .into_iter()
+        .filter(|it| !it.head.is_preparing && is_abandoned(it))
+        .collect();
     let is_removed = begun.last().is_some_and(|last| {
         !is_deploying
             && !last.head.state.is_in_progress()

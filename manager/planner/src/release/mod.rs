@@ -10,9 +10,14 @@
 mod agenda;
 mod compose;
 pub mod data;
+mod departures;
 mod difference;
+mod fetch;
+#[cfg(test)]
+mod fetch_tests;
 mod history;
 mod preview;
+mod reach;
 mod replace;
 #[cfg(test)]
 mod replace_tests;
@@ -22,13 +27,17 @@ mod writes;
 
 pub(crate) use agenda::Stacks;
 pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_servers};
+pub use departures::{Departure, departures};
 pub use difference::{difference, pauses};
 pub use preview::{begin, next_number, review, successions, try_out};
+pub use reach::{Reach, reach};
 pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};
 pub(crate) use writes::{Action, carry_out};
 
 use crate::control::release::changed;
+use crate::fetches::{Asked, Fetched};
 use crate::handover::Handover;
+use crate::plan::has_schedule;
 use crate::plan::standing::{Standing, last_failure, standing};
 use crate::store::StoredRelease;
 use crate::{Store, kept};
@@ -37,7 +46,7 @@ use std::sync::Arc;
 use wsw_api::automation::{Automation, Condition};
 use wsw_api::object::UpdateState;
 use wsw_api::release::{Failure, Part, Release, State, Step};
-use wsw_api::spec::ServiceSpec;
+use wsw_api::spec::{ServiceSpec, TaskSpec};
 use wsw_api::time::{Nanos, SECOND, Time};
 
 /// Time for which a new service stays after its failure: its logs go with it, and the client shows them.
@@ -52,6 +61,9 @@ pub(crate) struct Due {
     pub wake: Option<Time>,
     /// One of them waits for more than that time.
     pub is_busy: bool,
+    /// Images that nodes are to fetch, and whether those of the last decision stay.
+    pub fetches: Asked,
+    pub keeps_fetches: bool,
 }
 
 impl Due {
@@ -65,18 +77,23 @@ impl Due {
 
     fn end(&mut self, head: &Release, state: State, failure: Option<Failure>, now: Time) {
         self.actions
-            .push(Action::Put(changed(head, state, failure, now)));
+            .push(Action::Put(Box::new(changed(head, state, failure, now))));
     }
 }
 
 /// Returns what has to be done now.
-pub(crate) fn due(view: &Store, stack: &str, now: Time) -> Due {
+pub(crate) fn due(view: &Store, stack: &str, fetched: Option<&Fetched>, now: Time) -> Due {
     let mut due = Due::default();
     for release in view.releases_of(stack) {
         due.is_busy |= release.head.state.is_in_progress();
-        match release.head.state {
-            State::Deploying => deploy(view, release, now, &mut due),
-            State::RollingBack => roll_back(view, release, now, &mut due),
+        match (release.head.state, fetched) {
+            (State::Staged, Some(fetched)) if release.head.is_preparing => {
+                fetch::prepare(view, release, fetched, now, &mut due);
+            }
+            (State::Deploying, Some(fetched))
+                if fetch::holds(view, release, fetched, now, &mut due) => {}
+            (State::Deploying, _) => deploy(view, release, now, &mut due),
+            (State::RollingBack, _) => roll_back(view, release, now, &mut due),
             _ => {}
         }
     }
@@ -124,7 +141,15 @@ fn verdict(view: &Store, head: &Release, part: &Part, now: Time, due: &mut Due) 
         (None, Some(_)) => return Some(taken("removed")),
         (Some(service), Some(wanted)) => (service, wanted),
     };
-    if service.spec.task != wanted.task {
+    // A user may run a scheduled job at any time.
+    let is_run_by_hand = || {
+        let task = TaskSpec {
+            force_update: service.spec.task.force_update,
+            ..wanted.task.clone()
+        };
+        has_schedule(view, service) && task == service.spec.task
+    };
+    if service.spec.task != wanted.task && !is_run_by_hand() {
         let state = service.update_status.as_ref().map(|status| status.state);
         let (task, why) = last_failure(view, service, at);
         let has_gone_back = matches!(
@@ -222,7 +247,7 @@ fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         next = waiting().collect();
     }
     if is_settled && next.is_empty() {
-        return due.end(head, State::Complete, None, now);
+        return conclude(view, release, now, due);
     }
     next.retain(|part| dependencies(part, find).iter().all(is_met));
     let mut names: BTreeSet<&str> = next.iter().map(|part| part.name.as_str()).collect();
@@ -250,6 +275,25 @@ fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     let next = waiting().filter(|part| names.contains(part.name.as_str()));
     let actions = next.map(|part| Action::Apply(head.clone(), part.clone()));
     due.actions.extend(actions);
+}
+
+/// Ends a release whose services have all been monitored. It is complete only if they are still as it says.
+fn conclude(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
+    let mut all = departures(view, release).into_iter();
+    let failure = all.find_map(|(service, departure)| {
+        let how = match departure {
+            Departure::Added | Departure::Scaled => return None,
+            Departure::Removed => "removed",
+            Departure::Changed => "changed",
+        };
+        Some(Failure {
+            service,
+            task: None,
+            message: format!("{how} during the release"),
+        })
+    });
+    let state = failure.as_ref().map_or(State::Complete, |_| State::Paused);
+    due.end(&release.head, state, failure, now);
 }
 
 fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
@@ -341,6 +385,13 @@ pub fn handovers(
 /// Progress of one service of a release, for people: a state, and what it waits for.
 pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, String) {
     let service = view.service_in(&head.stack, &part.name);
+    let is_first_step = || {
+        view.release(&head.stack, head.number)
+            .is_some_and(fetch::is_untouched)
+    };
+    if let Some(fetching) = head.fetching.get(&part.name).filter(|_| is_first_step()) {
+        return ("fetching", fetching.to_string());
+    }
     let (at, done) = match part.step {
         Step::Unchanged => return ("unchanged", String::new()),
         Step::Waiting if head.state == State::Deploying => return ("waiting", String::new()),
@@ -348,6 +399,7 @@ pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, Str
             return ("waiting", "it is replaced".to_owned());
         }
         Step::Cleared => return ("removed", String::new()),
+        Step::Waiting if head.state == State::Staged => return ("ready", String::new()),
         Step::Waiting => return ("not changed", String::new()),
         Step::Applied(_) if part.spec.is_none() => return ("removed", String::new()),
         Step::Reverted(_) if part.before.is_none() => return ("removed", String::new()),
@@ -363,13 +415,19 @@ pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, Str
         .and_then(|it| it.message.split_once("; "))
         .unwrap_or_default()
         .1;
+    let pending = || reach::pending_on(view, service.filter(|_| is_last && done == "up")?);
     // A release that is paused has not seen all of its services come up.
     let is_open = head.state.is_in_progress() || (is_last && head.state == State::Paused);
-    let service = service.filter(|_| is_open);
-    match service.map(|service| standing(view, service, at)) {
+    match service
+        .filter(|_| is_open)
+        .map(|service| standing(view, service, at))
+    {
         Some(Standing::Waits { why, .. }) if done == "restored" => ("restoring", why),
         Some(Standing::Waits { why, .. }) => ("starting", why),
         Some(Standing::Failed(_, why)) => ("failed", why),
-        Some(Standing::Up(_)) | None => (done, requests.to_owned()),
+        Some(Standing::Up(_)) | None => match pending() {
+            Some(nodes) => ("pending", nodes),
+            None => (done, requests.to_owned()),
+        },
     }
 }

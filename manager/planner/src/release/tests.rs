@@ -335,7 +335,7 @@ fn rollback_skips_a_version_whose_update_failed() {
 fn only_a_busy_release_is_looked_at_in_every_round() {
     let is_looked_at = |world: &World| {
         let mut stacks = super::Stacks::default();
-        stacks.note("app", &super::due(&world.store, "app", world.now));
+        stacks.note("app", &super::due(&world.store, "app", None, world.now));
         !stacks
             .take(&world.store, &Default::default(), world.now)
             .is_empty()

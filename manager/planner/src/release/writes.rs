@@ -26,7 +26,7 @@ pub(crate) enum Action {
     /// Removes a service that is replaced.
     Clear(Arc<Release>, Arc<Part>),
     Swap(Arc<Release>, Vec<NetworkSwap>),
-    Put(Release),
+    Put(Box<Release>),
     Forget(Vec<Change>),
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn carry_out(view: &Store, action: Action, now: Time, mint: &mut Mint
         changes,
     };
     let (head, part, step) = match action {
-        Action::Put(head) => return unguarded(vec![put(head)]),
+        Action::Put(head) => return unguarded(vec![put(*head)]),
         Action::Forget(changes) => return unguarded(changes),
         Action::Swap(head, swaps) => {
             let swapped = super::replace::swap(view, &swaps, now);

@@ -51,8 +51,9 @@ pub(crate) fn replace(
         // The write changes no task: an update in progress continues, and one that has failed in a stage
         // stays paused.
         let status = old.update_status.clone();
-        service.update_status =
-            status.filter(|status| status.state.is_in_progress() || old.is_staged());
+        service.update_status = status.filter(|status| {
+            status.state.is_in_progress() || old.is_staged() || old.way_back().is_some()
+        });
     }
     let mut guards = vec![
         Guard::ServiceExists(id),

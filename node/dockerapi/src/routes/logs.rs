@@ -73,17 +73,27 @@ pub async fn access(call: Call) -> Answer {
 
 /// `GET /wsw/stacks/{name}/source/logs`: without `since`, the output of the last attempt.
 pub async fn source(call: Call) -> Answer {
-    let source = super::sources::find(&call.view().await?, &call.name)?;
-    let mut query = query(&call, service_tail(&call)?)?;
-    query.since = query.since.or(source.attempt.as_ref().map(|it| it.at));
-    stream(
-        &call,
-        LogSelector::Source(source.log_id()),
-        query,
-        true,
-        false,
-    )
-    .await
+    let (view, mut query) = (call.view().await?, query(&call, service_tail(&call)?)?);
+    let log = match call.query.get("release") {
+        Some(number) => {
+            let release = number
+                .parse()
+                .ok()
+                .and_then(|it| view.release(&call.name, it));
+            release.and_then(|it| it.head.log).ok_or_else(|| {
+                Error::not_found(format!(
+                    "the history of {} has no release {number} of a source",
+                    call.name
+                ))
+            })?
+        }
+        None => {
+            let source = super::sources::find(&view, &call.name)?;
+            query.since = query.since.or(source.attempt.as_ref().map(|it| it.at));
+            source.log_id()
+        }
+    };
+    stream(&call, LogSelector::Source(log), query, true, false).await
 }
 
 /// `GET /containers/{id}/logs`: logs of one container of this node.

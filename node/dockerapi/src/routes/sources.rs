@@ -3,23 +3,30 @@
 use crate::call::{self, Call};
 use crate::error::Answer;
 use crate::time::rfc3339;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::Error;
 use wsw_api::access::Role;
 use wsw_api::control::Write;
 use wsw_api::credential::{Bound, Destination};
 use wsw_api::feature::Feature;
+use wsw_api::payload::PayloadData;
 use wsw_api::release::State;
-use wsw_api::source::{Outcome, Request, Settings, Source, SourceWrite, WEBHOOK};
+use wsw_api::source::{
+    MAX_VARIABLE_BYTES, Outcome, Request, Settings, Source, SourceWrite, WEBHOOK,
+};
 use wsw_api::time::{MINUTE, Nanos};
 use wsw_builder::git::{Login, Repository, private_key};
 use wsw_engine_types::source::{SourceRequest, SourceState, SourceSummary};
 use wsw_planner::control::secret_of_source;
+use wsw_planner::release::{self, Reach};
 use wsw_planner::{Store, sources};
 
 const DEFAULT_INTERVAL: Nanos = MINUTE;
 /// The checkout is on the disk of the leader's Raft log.
 const DEFAULT_MAX_SIZE: u64 = 2 << 30;
+/// Bytes that JSON can make of one.
+const JSON_GROWTH: usize = 6;
 
 pub(super) fn find(view: &Store, stack: &str) -> Result<Arc<Source>, Error> {
     let missing = || Error::not_found(format!("stack {stack} has no source"));
@@ -30,6 +37,10 @@ pub(super) fn find(view: &Store, stack: &str) -> Result<Arc<Source>, Error> {
 fn state(view: &Store, source: &Source) -> (SourceState, String) {
     let outcome = source.attempt.as_ref().map(|it| it.outcome.as_ref());
     let (state, error) = match (view.release_of(source).map(|it| &it.head), outcome) {
+        (Some(head), _) if let Some(reach) = release::reach(view, head) => match reach {
+            Reach::Pending(why) => (SourceState::Pending, why),
+            Reach::TurnedBack(why) => (SourceState::Failed, why),
+        },
         (Some(head), _) => {
             let why = head.failure.clone().unwrap_or_default();
             let state = match head.state {
@@ -126,6 +137,7 @@ fn summary(call: &Call, view: &Store, source: &Source) -> SourceSummary {
         max_size: settings.max_size,
         known_hosts: settings.known_hosts,
         login_for: settings.login_for,
+        variables: source.variables.keys().cloned().collect(),
     }
 }
 
@@ -247,6 +259,21 @@ pub async fn sync(call: Call) -> Answer {
         Request::Again
     };
     write(&call, SourceWrite::Sync(request)).await
+}
+
+/// `POST /wsw/stacks/{name}/source/env`, with the new values by their names. Null removes a variable.
+pub async fn set_variables(mut call: Call) -> Answer {
+    let body = call.bytes(MAX_VARIABLE_BYTES * JSON_GROWTH).await?;
+    let given = serde_json::from_slice::<BTreeMap<String, Option<String>>>(&body);
+    let given = given.map_err(|_| Error::invalid("use a JSON object of texts and nulls"))?;
+    call.view().await?.require(Feature::SourceVariables)?;
+    let hide =
+        |(name, value): (_, Option<String>)| (name, value.map(|it| PayloadData::new(it.into())));
+    write(
+        &call,
+        SourceWrite::SetVariables(given.into_iter().map(hide).collect()),
+    )
+    .await
 }
 
 /// `POST /wsw/stacks/{name}/source/pause`.

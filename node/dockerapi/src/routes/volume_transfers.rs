@@ -17,6 +17,8 @@ use wsw_planner::volumes::node_name;
 
 /// Imports and exports of a node at a time; each has a thread or two.
 const MAX_TRANSFERS: usize = 16;
+/// Size of the names and digests of a path's files.
+const MAX_MANIFEST_BYTES: usize = 64 << 20;
 static PERMITS: Semaphore = Semaphore::const_new(MAX_TRANSFERS);
 
 /// Returns the node that has the volume, or is to get it, unless that is this one.
@@ -64,6 +66,20 @@ pub async fn import(call: Call) -> Answer {
 
 pub async fn export(call: Call) -> Answer {
     serve(call, Direction::Export)
+}
+
+/// `POST /wsw/volumes/{name}/compare[?accept=1]`: what the files of a project would change in a volume.
+pub async fn compare(mut call: Call) -> Answer {
+    let body = call.bytes(MAX_MANIFEST_BYTES).await?;
+    let version = serde_json::from_slice(&body);
+    let version = version.map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))?;
+    let accepts = call.query.flag("accept");
+    crate::call::ok(
+        &call
+            .backend
+            .volume_compare(&call.name, version, accepts)
+            .await?,
+    )
 }
 
 fn serve(mut call: Call, direction: Direction) -> Answer {

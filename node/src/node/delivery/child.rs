@@ -88,6 +88,9 @@ pub(super) fn prepare(
         arguments,
         commit: attempt.commit.clone(),
         variables: secret(&settings.env_secret)?.unwrap_or_default().to_vec(),
+        overrides: (source.variables.iter())
+            .map(|(name, value)| (name.clone(), String::from_utf8_lossy(value.reveal()).into()))
+            .collect(),
         is_forced: attempt.is_forced,
     };
     Ok(Prepared {

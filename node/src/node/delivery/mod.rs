@@ -70,12 +70,12 @@ async fn keep_sources(shared: &Arc<Shared>) -> Option<()> {
     loop {
         applied.mark_unchanged();
         let view = manager.store();
-        let all = Vec::from_iter(view.sources().map(|source| source.log_id()));
+        let all = log::wanted(&view);
         if view.cluster().is_some() && logs.as_ref() != Some(&all) {
             log::remove_others(&shared.node.upgrade()?.paths, &all);
         }
         let (has_sources, leads) = (
-            !all.is_empty(),
+            view.sources().len() > 0,
             manager.leads() && view.allows(Outside::Sources),
         );
         logs = view.cluster().map(|_| all);

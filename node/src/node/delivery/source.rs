@@ -198,7 +198,10 @@ impl Task {
         remote: &Remote,
     ) -> Result<Outcome, Postponed> {
         let node = self.shared.node.upgrade().ok_or(Postponed)?;
-        let (mut log, commit) = (Log::open(&node.paths, source), attempt.commit.as_str());
+        let (mut log, commit) = (
+            Log::open(&node.paths, source, attempt),
+            attempt.commit.as_str(),
+        );
         tracing::info!(stack = self.stack, commit, "deploying a source");
         let title = format!("Commit {commit} of {}", source.settings.address);
         log.add(Stream::Stdout, title.as_bytes());

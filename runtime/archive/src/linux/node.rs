@@ -50,6 +50,15 @@ impl Node {
         rustix::fs::open(path, flags, Mode::empty()).map(File::from)
     }
 
+    /// Empties a regular file, and opens it for writing. Anything else is refused.
+    pub fn overwrite(&self) -> Result<File, Errno> {
+        if self.kind() != FileType::RegularFile {
+            return Err(Errno::INVAL);
+        }
+        let flags = OFlags::WRONLY | OFlags::TRUNC | OFlags::CLOEXEC;
+        rustix::fs::open(proc_path(self.fd.as_fd()), flags, Mode::empty()).map(File::from)
+    }
+
     /// Reads at most `max` bytes. Anything but a regular file is refused.
     pub fn read_up_to(&self, max: u64) -> io::Result<Vec<u8>> {
         if self.kind() != FileType::RegularFile {

@@ -147,8 +147,11 @@ impl Downloads {
             .entry(want.digest.clone())
             .or_default()
             .clone();
+        let part = self.path(&want.digest).with_extension("part");
+        crate::meter::note(part.clone(), want.size, false);
         let held = lock.lock().await;
         let done = work.await;
+        crate::meter::note(part, want.size, true);
         drop(held);
         let mut active = self.active.lock();
         // Only this function and the map hold the lock: nobody else waits.

@@ -307,8 +307,10 @@ impl KeptPaths {
         }
     }
 
-    /// Records a path that has passed its [check](Self::check), and that a task is about to get.
+    /// [Checks](Self::check) and records a path that a task is about to get.
     pub(crate) fn note(&self, writer: Writer, path: &Path) -> Result<()> {
+        let checked = identity(path);
+        self.check(writer.service, path)?;
         let (all, now, is_quiet) = (self.records()?, Tree::at(path), self.is_quiet(path));
         let is_whole = |it: &&Kept| it.path == path && it.harm(&now, is_quiet).is_none();
         let is_moved = |it: &&Kept| {
@@ -323,6 +325,12 @@ impl KeptPaths {
             is_open: true,
             ..Kept::new(writer, path, self.list(path, &last, by_tasks, true))
         };
+        if new.identity != checked {
+            return Err(Error::Waiting(format!(
+                "{} is being replaced",
+                path.display()
+            )));
+        }
         self.change(|all| {
             // The other services of the path get the same files.
             for other in all.iter_mut().filter(|it| whole.contains(&&**it)) {
@@ -346,10 +354,9 @@ impl KeptPaths {
         paths: Vec<PathBuf>,
     ) -> Result<()> {
         files::blocking(move || {
-            paths.iter().try_for_each(|path| {
-                self.check(writer.service, path)?;
-                self.note(writer.clone(), path)
-            })
+            paths
+                .iter()
+                .try_for_each(|it| self.note(writer.clone(), it))
         })
         .await?
     }

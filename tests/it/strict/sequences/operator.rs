@@ -10,10 +10,12 @@ use crate::harness::{
     Cluster, Net, Node, Run, SmallDisk, WAIT_TIMEOUT, WSW, guest, over_unix, run_for, until, within,
 };
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use wsw_api::automation::STACK;
 use wsw_test_support::corrupt::Mutator;
 
 pub const VOLUMES: [&str; 2] = [ROWS, FILES];
@@ -266,7 +268,36 @@ impl Operator {
             "the project has {db}, {replicas} of {web}, a helper on {helper}"
         ));
         // Services come and go, and leave their volumes behind.
-        self.deploy_text(&file.text(), " --force", patience)
+        let deployed = self.deploy_text(&file.text(), " --force", patience);
+        if deployed.out.ends_with("is complete.\n") {
+            self.check_project(file);
+        }
+        deployed
+    }
+
+    /// Checks that the swarm has the services of the file and no others, and runs only their versions.
+    fn check_project(&self, file: File) {
+        let named = |role: &str, it: Service| (format!("app_{role}{}", it.name), it.version);
+        let web = (file.replicas > 0).then(|| named("web", file.web));
+        let helper = file.helper.map(|_| named("helper", Service::default()));
+        let wanted =
+            BTreeMap::from_iter([named("db", file.db)].into_iter().chain(web).chain(helper));
+
+        // Both lists are empty while a fault leaves the swarm without a leader.
+        let (mut services, tasks) = (self.list("/services"), self.list("/tasks"));
+        services.retain(|it| it["Spec"]["Labels"][STACK] == "app");
+        assert!([0, wanted.len()].contains(&services.len()), "{services:?}");
+        for service in services {
+            let version = wanted[service["Spec"]["Name"].as_str().unwrap()];
+            let own = tasks.iter().filter(|it| it["ServiceID"] == service["ID"]);
+            for task in own.filter(|it| it["DesiredState"] == "running") {
+                let variables = task["Spec"]["ContainerSpec"]["Env"].to_string();
+                assert!(
+                    variables.contains(&format!("\"VERSION={version}\"")),
+                    "{task}"
+                );
+            }
+        }
     }
 
     pub fn deploy_text(&self, text: &str, flags: &str, patience: Duration) -> Run {

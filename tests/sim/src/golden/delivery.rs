@@ -43,6 +43,7 @@ fn source() -> Source {
             outcome: Some(Outcome::Released(6)),
         }),
         baseline: 7,
+        variables: Default::default(),
     }
 }
 

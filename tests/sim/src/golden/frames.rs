@@ -113,6 +113,7 @@ pub(super) fn assignments() -> Assignments {
         volume_images: Vec::new(),
         superseded: None,
         exposed_paths: Vec::new(),
+        fetches: None,
         complete: true,
         more: true,
         templates: vec![Arc::new(template())],

@@ -30,7 +30,7 @@ pub fn all() -> Vec<Form> {
             task: Some(TaskId::from_bytes([0x5c; 16])),
             message: "exit 1".into(),
         }),
-        networks: Vec::new(),
+        ..Release::default()
     };
     let spec = Some(Arc::new(service(ServiceMode::Global)));
     let part = |step| Part {

@@ -192,7 +192,7 @@ fn second_level() -> [(&'static str, Entry); 3] {
     let progress = UpdateProgress {
         slots: 70_000,
         failures: 3,
-        stage: None,
+        ..UpdateProgress::default()
     };
     let of = |change| Entry {
         changes: vec![change],

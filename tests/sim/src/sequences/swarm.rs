@@ -101,7 +101,7 @@ impl Swarm {
             changes: Vec::new(),
             is_loud: false,
             unconfirmed: Unconfirmed::default(),
-            agenda: Agenda::new(),
+            agenda: Agenda::with_fetches(),
             sessions: Sessions::default(),
         };
         let entry = Entry {
@@ -120,7 +120,7 @@ impl Swarm {
     /// Begins a leadership on the state.
     pub fn elect(&mut self) {
         self.hosts.iter_mut().for_each(Host::disconnect);
-        self.agenda = Agenda::new();
+        self.agenda = Agenda::with_fetches();
         self.changes = self.sessions.lead(&self.store, now());
     }
 
@@ -239,6 +239,7 @@ impl Swarm {
         self.excuse_unheard();
         self.agenda.touch(&touched);
         self.sessions.touched(&self.store, &touched);
+        self.sessions.set_fetches(self.agenda.take_fetches());
         answer
     }
 
@@ -246,7 +247,10 @@ impl Swarm {
         let host = &mut self.hosts[host];
         let Some(session) = host.session else { return };
         match (self.sessions).receive(&self.store, host.node(), session, frame, now()) {
-            Ok(effects) => self.changes.extend(effects.changes),
+            Ok(effects) => {
+                self.agenda.report_fetches(host.node(), effects.fetches);
+                self.changes.extend(effects.changes);
+            }
             Err(_) => host.disconnect(),
         }
     }
@@ -302,7 +306,8 @@ impl Swarm {
             });
             host.is_unheard &= strays.is_none();
             let strays = strays.map(WorkerFrame::Strays);
-            for frame in statuses.into_iter().chain(reports).chain(strays) {
+            let fetched = host.tasks.fetched();
+            for frame in [statuses, reports, strays, fetched].into_iter().flatten() {
                 self.receive(number, frame);
             }
         }

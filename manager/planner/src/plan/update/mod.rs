@@ -6,10 +6,14 @@
 //! where the old one stopped; a newer spec starts a new update; at most `parallelism` slots are in
 //! progress; a paused update replaces no task that runs.
 
+mod images;
+mod last_good;
+mod late;
 mod requests;
 mod stages;
 mod status;
 
+pub(crate) use late::behind;
 pub use requests::Reports;
 pub(crate) use requests::judged;
 pub(crate) use stages::STALLED;
@@ -45,6 +49,8 @@ enum Progress {
     Done { monitored_until: Option<Time> },
     /// Its task differs from the spec; `runs` is true while that serves.
     Outdated { runs: bool },
+    /// Its task differs, and the update reaches it when its node returns.
+    Offline,
     /// Its task differs, and its node has no connection at the moment.
     Held,
     /// Its new task does not run yet, or the delay after it is not over.
@@ -70,6 +76,13 @@ pub(super) struct Rollout {
     pub(super) room: Room,
     /// Set before the last stage. The rest of the rollout then knows only the slots within it.
     staging: Option<Box<stages::Staging>>,
+    /// After a late failure: the slots that keep the earlier version, and those of them that return to it.
+    turned_back: (BTreeSet<u32>, BTreeSet<u32>),
+    /// Slots that differ from the spec, on nodes that are offline.
+    offline: u64,
+    images: images::Images,
+    /// The old task that has to stay, once that has been worked out.
+    last_good: Option<Option<TaskId>>,
 }
 
 impl Rollout {
@@ -97,6 +110,10 @@ impl Rollout {
             spec.update
         };
         let mut rollout = Self::idle(config.unwrap_or_default(), is_rollback);
+        let is_paused = matches!(
+            state,
+            Some(UpdateState::Paused | UpdateState::RollbackPaused)
+        );
         let mut monitored_until: Option<Time> = None;
         for slot in slots {
             rollout.room.add(work, slot.tasks);
@@ -107,7 +124,11 @@ impl Rollout {
                 } => monitored_until = monitored_until.max(at),
                 Progress::Outdated { runs } => {
                     backlog.outdated.insert((runs, slot.group));
+                    for old in slot.tasks.iter().filter(|_| runs && !is_paused) {
+                        rollout.fetch_ahead(work, old);
+                    }
                 }
+                Progress::Offline => rollout.offline += 1,
                 Progress::Held => rollout.finished = false,
                 Progress::Busy { until } => {
                     backlog.busy.insert(slot.group, until);
@@ -122,13 +143,12 @@ impl Rollout {
             work.wake_at(at);
             rollout.finished = false;
         }
-        let is_paused = matches!(
-            state,
-            Some(UpdateState::Paused | UpdateState::RollbackPaused)
-        );
         rollout.hold = work.hold.as_ref().map(|hold| hold.text.clone());
         if !is_paused && rollout.hold.is_none() {
             rollout.allowed = backlog.next(rollout.config.parallelism);
+        }
+        if work.service.way_back().is_some() {
+            rollout.turned_back = late::turned_back(work, slots);
         }
         rollout.backlog = backlog;
         rollout
@@ -158,6 +178,10 @@ impl Rollout {
             hold: None,
             room: Room::default(),
             staging: None,
+            turned_back: Default::default(),
+            offline: 0,
+            images: images::Images::default(),
+            last_good: None,
         }
     }
 
@@ -176,13 +200,16 @@ impl Rollout {
                 *found = Some(task);
             }
         }
-        // The update reaches the slot when its node returns.
         if [new, old]
             .into_iter()
             .flatten()
             .any(|task| work.view.is_kept_offline(task))
         {
-            return DONE;
+            return if old.is_some() {
+                Progress::Offline
+            } else {
+                DONE
+            };
         }
         if let Some(task) = new {
             return match work.verdict_of(task) {

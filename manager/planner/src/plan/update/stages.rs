@@ -55,10 +55,13 @@ pub(in crate::plan) fn early_stage(
     is_early.then_some((stage, stages))
 }
 
-/// Returns the service as the slots beyond its stage have it.
+/// Returns the service as the slots have it that are beyond its stage, or were turned back.
 pub(in crate::plan) fn earlier(view: &Store, service: &Service, now: Time) -> Option<Arc<Service>> {
-    early_stage(view, service, now)?;
-    let template = view.template(&service.id, service.previous_template?)?;
+    let version = match service.way_back() {
+        Some(back) => Some(back).filter(|it| view.template(&service.id, *it).is_some()),
+        None => early_stage(view, service, now).map(|_| service.previous_template)?,
+    };
+    let template = view.template(&service.id, version.or(service.previous_template)?)?;
     // A secret can be removed once no task has it, and then no slot is left to keep.
     let mut payloads = template.spec.container.payloads.iter();
     payloads.try_for_each(|it| view.payload(&it.id).map(drop))?;
@@ -175,7 +178,7 @@ fn members(view: &Store, all: &[Candidate<'_>], extents: &[Extent]) -> BTreeSet<
 
 impl Staging {
     fn of(work: &mut Work<'_>, slots: &[SlotTasks<'_, '_>]) -> Option<Self> {
-        work.earlier?;
+        work.earlier.filter(|_| work.service.way_back().is_none())?;
         let (view, service) = (work.view, work.service);
         let (stage, stages) = early_stage(view, service, work.now)?;
         let all = Vec::from_iter(slots.iter().map(|slot| Candidate::of(work, slot)));
@@ -305,13 +308,16 @@ impl Rollout {
         group: u32,
         step: impl FnOnce(&mut Work<'a>, &mut Self),
     ) {
-        let is_beyond = (self.staging.as_ref()).is_some_and(|it| it.beyond.contains(&group));
+        let is_beyond = (self.staging.as_ref()).is_some_and(|it| it.beyond.contains(&group))
+            || self.turned_back.0.contains(&group);
         work.group = group;
         let Some(kept) = is_beyond.then(|| work.kept()).flatten() else {
             return step(work, self);
         };
         (kept.group, kept.hold) = (group, None);
-        step(kept, &mut Self::without_budget());
+        let mut rollout = Self::without_budget();
+        rollout.allowed.extend(self.turned_back.1.get(&group));
+        step(kept, &mut rollout);
         if let Some(at) = kept.wake {
             work.wake_at(at);
         }

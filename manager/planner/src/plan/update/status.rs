@@ -29,13 +29,13 @@ impl Rollout {
 
     pub(super) fn change_status(&mut self, work: &mut Work<'_>) {
         let Some(status) = work.service.update_status.clone() else {
-            self.start(work);
+            self.start(work, false);
             return;
         };
         match status.state {
             UpdateState::Updating | UpdateState::RollbackStarted => self.proceed(work, &status),
             UpdateState::Completed | UpdateState::RollbackCompleted if self.outdated() > 0 => {
-                self.start(work);
+                self.start(work, true);
             }
             UpdateState::Paused
             | UpdateState::Completed
@@ -44,16 +44,19 @@ impl Rollout {
         }
     }
 
-    fn start(&self, work: &mut Work<'_>) {
-        if self.outdated() == 0 && self.staging.is_none() {
+    /// An update that has only offline slots begins too, so that it is late when they return.
+    fn start(&self, work: &mut Work<'_>, is_late: bool) {
+        if self.outdated() == 0 && self.offline == 0 && self.staging.is_none() {
             return;
         }
+        let is_late = is_late && work.view.knows(Feature::FetchAhead);
+        let progress = self.progress_since(work, None);
         let status = UpdateStatus {
             state: UpdateState::Updating,
             started_at: work.now,
             completed_at: None,
             message: self.message("update in progress"),
-            progress: self.progress_since(work, None),
+            progress: progress.map(|it| UpdateProgress { is_late, ..it }),
         };
         put(work, status);
     }
@@ -136,7 +139,7 @@ impl Rollout {
         let mut counted = progress.unwrap_or(UpdateProgress {
             slots: self.outdated().max(1),
             failures: self.failures,
-            stage: None,
+            ..UpdateProgress::default()
         });
         let silent = self.staging.as_ref().map_or(&[][..], |it| &it.silent);
         counted.failures = counted.failures.saturating_add(silent.len() as u64);
@@ -150,6 +153,8 @@ impl Rollout {
                 )
             }),
         };
+        // No other node waits for a late one, which tries again.
+        let cause = cause.or(self.images.failure.clone().filter(|_| !counted.is_late));
         match evidence {
             Evidence::Failed(requests) => cause.or_else(|| Some(requests.clone())),
             _ => cause,
@@ -164,13 +169,14 @@ impl Rollout {
     ) -> Option<UpdateProgress> {
         let before = before.unwrap_or_else(|| UpdateProgress {
             slots: self.outdated(),
-            failures: 0,
             stage: stages::stage(work.view, work.service, work.now),
+            ..UpdateProgress::default()
         });
         work.view
             .knows(Feature::UpdateProgress)
             .then(|| UpdateProgress {
                 failures: before.failures.saturating_add(self.failures),
+                is_fetching: self.images.is_fetching() && work.view.knows(Feature::FetchAhead),
                 ..before
             })
     }
@@ -185,7 +191,7 @@ impl Rollout {
         &self,
         work: &mut Work<'_>,
         status: &UpdateStatus,
-        progress: Option<UpdateProgress>,
+        mut progress: Option<UpdateProgress>,
         cause: &str,
     ) -> bool {
         let cause = format!("due to {cause}");
@@ -194,8 +200,14 @@ impl Rollout {
             return false;
         }
         let mut message = format!("update paused {cause}");
-        // A rollback that fails pauses: there is no older spec to go back to.
-        if action == FailureAction::Rollback && !self.is_rollback {
+        if let Some(late) = progress.as_mut().filter(|it| it.is_late)
+            && let Some((template, remark)) = self.way_back(work)
+        {
+            late.way_back = Some(template);
+            message = format!("{message}; {remark}");
+            work.wake_at(work.now);
+        } else if action == FailureAction::Rollback && !self.is_rollback {
+            // A rollback that fails pauses: there is no older spec to go back to.
             let reason = format!("update rolled back {cause}");
             match revision::automatic_rollback(work.view, work.service, work.now, &reason) {
                 Ok(Some((guards, changes))) => {

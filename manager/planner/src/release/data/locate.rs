@@ -244,7 +244,7 @@ impl Survey {
     }
 }
 
-pub(super) fn names(view: &Store, nodes: &BTreeSet<NodeId>) -> String {
+pub(in crate::release) fn names(view: &Store, nodes: &BTreeSet<NodeId>) -> String {
     let mut names: Vec<String> = nodes.iter().map(|node| node_name(view, node)).collect();
     names.sort();
     if names.len() > MAX_NAMED {

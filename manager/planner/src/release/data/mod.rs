@@ -21,6 +21,7 @@ pub use complete::{
     Hints, Remarks, complete, keep_named, keep_stopped, leave_behind, may_have_files, restore,
 };
 pub use doubts::doubts;
+pub(super) use locate::names as node_names;
 pub use locate::questions;
 pub use place::place;
 

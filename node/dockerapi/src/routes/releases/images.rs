@@ -11,8 +11,10 @@ use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::Name;
+use wsw_api::feature::{Feature, announced};
 use wsw_api::host_labels;
 use wsw_api::image::ImageDescriptor;
+use wsw_api::object::Node;
 use wsw_api::reference::name_and_digest;
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::Part;
@@ -145,6 +147,36 @@ pub(super) async fn pin(
         return Err(error.clone().into());
     }
     Ok(Vec::from_iter(warnings))
+}
+
+/// Gives the services the labels by which their volumes follow the project, if all nodes know them. Returns warnings.
+pub(super) fn add_project_files(view: &Store, request: &mut ReleaseRequest) -> Vec<String> {
+    let knows = |node: &Arc<Node>| announced(&node.description) >= Feature::ProjectFiles.level();
+    let is_known = view.knows(Feature::ProjectFiles) && view.nodes().all(knows);
+    let mut warnings = Vec::new();
+    for service in request.services.iter_mut().flatten() {
+        let Some(labels) = service.project_files.take().filter(|it| !it.is_empty()) else {
+            continue;
+        };
+        if !is_known {
+            let name = service.spec().name();
+            warnings.push(format!(
+                "service {name}: changed files of its writable paths arrive only when all nodes are upgraded"
+            ));
+            continue;
+        }
+        let task = service
+            .spec
+            .get_or_insert_default()
+            .task
+            .get_or_insert_default();
+        task.container
+            .get_or_insert_default()
+            .labels
+            .get_or_insert_default()
+            .extend(labels);
+    }
+    warnings
 }
 
 /// Adds digests to the images that the services of a user mount.

@@ -6,7 +6,10 @@
 
 pub mod data;
 mod images;
+mod prepare;
 mod trial;
+
+pub use prepare::prepare;
 
 use super::payloads::without_value;
 use crate::call::{self, Call};
@@ -20,7 +23,9 @@ use wsw_api::control::Write;
 use wsw_api::feature::Feature;
 use wsw_api::release::{DEFAULT_TIMEOUT, Release, State, Step};
 use wsw_api::{Error, host_labels};
-use wsw_engine_types::release::{ReleaseRequest, ReleaseSummary, ServiceProgress};
+use wsw_engine_types::release::{
+    Reach, ReleaseRequest, ReleaseState, ReleaseSummary, ServiceProgress,
+};
 use wsw_planner::store::StoredRelease;
 use wsw_planner::{Store, release};
 
@@ -30,13 +35,13 @@ const MAX_RELEASE_BYTES: usize = 64 << 20;
 /// Releases in the list of all stacks.
 const MAX_LATEST: usize = 20;
 
-/// `GET /wsw/stacks/{name}/releases[?number=N]`, the oldest first.
+/// `GET /wsw/stacks/{name}/releases[?number=N]`, the oldest first. One that is being prepared is found by its number.
 pub async fn list(call: Call) -> Answer {
     let view = call.view().await?;
     let number = call.query.get("number");
-    let is_asked = |it: &&StoredRelease| {
-        it.head.state != State::Staged
-            && number.is_none_or(|asked| asked == it.head.number.to_string())
+    let is_asked = |it: &&StoredRelease| match number {
+        Some(asked) => asked == it.head.number.to_string(),
+        None => it.head.state != State::Staged,
     };
     let all = view.releases_of(&call.name).filter(is_asked);
     call::ok(&all.map(|it| summary(&view, it)).collect::<Vec<_>>())
@@ -71,11 +76,25 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
             job: is_job && is_written && head.restores.is_none(),
         }
     });
+    let mut earlier = view.releases_of(&head.stack).map(|it| &it.head);
+    let previous = earlier.rfind(|it| it.number < head.number && it.state == State::Complete);
+    let (reach, remark) = match release::reach(view, head) {
+        Some(release::Reach::Pending(why)) => (Some(Reach::Pending), why),
+        Some(release::Reach::TurnedBack(why)) => (Some(Reach::TurnedBack), why),
+        None => (None, changed_variables(previous.map(|it| &**it), head)),
+    };
     ReleaseSummary {
+        reach,
+        remark,
+        previous: previous.map_or(0, |it| it.number),
         stack: head.stack.clone(),
         since: rfc3339(head.since),
         number: head.number,
-        state: head.state.as_str().into(),
+        state: match head.state {
+            State::Staged if head.is_preparing => ReleaseState::Fetching,
+            State::Staged => ReleaseState::Prepared,
+            state => state.as_str().into(),
+        },
         created_at: rfc3339(head.created_at),
         user: head.user.clone(),
         commit: head.commit.clone(),
@@ -87,13 +106,30 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
     }
 }
 
-/// `POST /wsw/stacks/{name}/releases[?dryRun=1]`.
-pub async fn create(mut call: Call) -> Answer {
+/// Names the single variables of a source in which two releases differ.
+fn changed_variables(previous: Option<&Release>, head: &Release) -> String {
+    let (old, new) = (&previous.unwrap_or(head).variables, &head.variables);
+    let names = old
+        .keys()
+        .chain(new.keys().filter(|it| !old.contains_key(*it)));
+    let changed = Vec::from_iter(names.filter(|it| old.get(*it) != new.get(*it)).cloned());
+    match changed.is_empty() {
+        true => String::new(),
+        false => format!("variables {}", changed.join(", ")),
+    }
+}
+
+async fn read_request(call: &mut Call) -> Result<ReleaseRequest, ApiError> {
     let request = call.json_within::<ReleaseRequest>(MAX_RELEASE_BYTES).await;
-    let mut request = request.map_err(|error| ApiError {
+    request.map_err(|error| ApiError {
         message: without_value(error.message),
         ..error
-    })?;
+    })
+}
+
+/// `POST /wsw/stacks/{name}/releases[?dryRun=1]`.
+pub async fn create(mut call: Call) -> Answer {
+    let mut request = read_request(&mut call).await?;
     let has_objects = !(request.services().is_empty()
         && request.networks().is_empty()
         && request.secrets().is_empty()
@@ -110,7 +146,8 @@ pub async fn create(mut call: Call) -> Answer {
     let view = call.backend.view().await?;
     let number = release::next_number(&view, &call.name)?;
     let mut doubts = Vec::new();
-    let mut warnings = images::pin(&call, &view, &mut request, &mut doubts).await?;
+    let mut warnings = images::add_project_files(&view, &mut request);
+    warnings.extend(images::pin(&call, &view, &mut request, &mut doubts).await?);
     images::pin_mounts(&call, &view, &mut request).await;
     let hints = images::hints(&call, &view, &request, &mut doubts).await;
     if let Some(doubt) =
@@ -218,8 +255,8 @@ async fn store_objects(
     Ok((after, again))
 }
 
-/// Gives a second node the new images that only this one has. Returns warnings. Other nodes need no copy
-/// in advance, because `start-first` keeps the old task until the new one has its image.
+/// Gives a second node the new images that only this one has. Returns warnings. The nodes that run them
+/// fetch them in the release's first step.
 async fn spread(call: &Call, view: &Store, trial: &Trial) -> Vec<String> {
     let mut new = BTreeMap::new();
     for spec in trial.parts.iter().filter_map(|part| part.spec.as_ref()) {

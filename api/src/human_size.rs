@@ -1,6 +1,6 @@
-//! Human-readable sizes, shared by the API (progress of a transfer) and the client's tables.
+//! Human-readable sizes, shared by the progress of transfers and the client's tables.
 
-use wsw_api::template::numbers::significant;
+use crate::template::numbers::significant;
 
 const DECIMAL: [&str; 9] = ["B", "kB", "MB", "GB", "TB", "PB", "EB", "ZB", "YB"];
 const BINARY: [&str; 9] = ["B", "KiB", "MiB", "GiB", "TiB", "PiB", "EiB", "ZiB", "YiB"];

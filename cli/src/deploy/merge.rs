@@ -1,0 +1,91 @@
+//! Asks the nodes what a release will do to the volumes of writable paths, before it changes anything.
+//!
+//! Invariant: a volume gets all changes of its path or none, since the files of a database fit only each other.
+
+use wsw_api::volume::project::{Merge, Version};
+
+use super::translate::ProjectPath;
+use crate::{Session, errors::Error, errors::os_text, request::part, volume::cluster};
+
+/// Files that one message names.
+const MOST_NAMES: usize = 5;
+
+/// One copy of a path's volume, and the project's version of the path.
+pub(super) struct Copy<'a> {
+    pub path: &'a ProjectPath,
+    node: String,
+    version: Version,
+}
+
+impl<'a> Copy<'a> {
+    /// Returns none for a path whose files do not follow the project.
+    pub fn of(path: &'a ProjectPath, node: &str) -> Result<Option<Self>, Error> {
+        let unreadable = |error| {
+            Error::Plain(format!(
+                "{}: {}: {}",
+                path.field,
+                path.name,
+                os_text(&error)
+            ))
+        };
+        let version = path
+            .followed
+            .as_ref()
+            .map(|it| it.version().map_err(unreadable));
+        let node = node.to_owned();
+        Ok(version.transpose()?.map(|version| Self {
+            path,
+            node,
+            version,
+        }))
+    }
+
+    async fn ask(&self, session: &Session, accepts: bool) -> Result<Merge, Error> {
+        let route = cluster::path(&self.path.volume) + "/compare";
+        let query = [("node", self.node.clone()), ("accept", accepts.to_string())];
+        let body = part(&self.version);
+        let answer = session.client.post(&route, &query, Some(&body)).await?;
+        serde_json::from_value(answer)
+            .map_err(|error| Error::Plain(format!("the daemon's answer: {error}")))
+    }
+
+    pub async fn compare(&self, session: &Session) -> Result<Merge, Error> {
+        self.ask(session, false).await
+    }
+
+    /// Leaves the volume as it is, and lets it count as having the project's version.
+    pub async fn accept(&self, session: &Session) -> Result<(), Error> {
+        self.ask(session, true).await.map(drop)
+    }
+
+    /// Says why the volume cannot simply get the project's changes.
+    pub fn obstacle(&self, merge: &Merge) -> Option<String> {
+        let ProjectPath {
+            field,
+            name,
+            volume,
+            ..
+        } = self.path;
+        let names = |all: &[String]| {
+            let more = all.len().checked_sub(MOST_NAMES).filter(|it| *it > 0);
+            let named = all.iter().take(MOST_NAMES).cloned();
+            Vec::from_iter(named.chain(more.map(|it| format!("{it} more")))).join(", ")
+        };
+        let why = match () {
+            () if merge.conflicts.is_empty() && !merge.is_doubtful => return None,
+            () if merge.conflicts.is_empty() => format!(
+                "{name} lacks files that were not in Git, and that volume {volume} would lose: {}",
+                names(&merge.removed)
+            ),
+            () if merge.lacks_base => format!(
+                "{name} differs from volume {volume}, whose files may have been changed by tasks: {}",
+                names(&merge.conflicts)
+            ),
+            () => format!(
+                "both {name} and the tasks of volume {volume} have changed {}",
+                names(&merge.conflicts)
+            ),
+        };
+        Some(format!("{field}: {why}"))
+    }
+}

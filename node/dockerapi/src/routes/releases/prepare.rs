@@ -1,0 +1,85 @@
+//! `POST /wsw/stacks/{name}/releases/prepare`: stages a release that only fetches its images.
+//!
+//! Never: looks at networks, ports or data, which the project's containers under Compose may still have.
+
+use super::{images, read_request, trial};
+use crate::call::{self, Call};
+use crate::convert::service;
+use crate::error::{Answer, ApiError};
+use std::sync::Arc;
+use wsw_api::automation::STACK;
+use wsw_api::control::Write;
+use wsw_api::feature::Feature;
+use wsw_api::host_labels;
+use wsw_api::release::{Part, Release, Step};
+use wsw_api::spec::ServiceSpec;
+use wsw_engine_types::release::{ReleasePlan, ReleasedService};
+use wsw_planner::release;
+
+/// Returns what says which images a service needs, and on which nodes.
+fn part(stack: &str, given: &ReleasedService) -> Result<Arc<Part>, ApiError> {
+    let mut body = given.spec().clone();
+    let task = body.task.get_or_insert_default();
+    let container = task.container.take().unwrap_or_default();
+    let mut labels = container.labels().clone();
+    labels.retain(|name, value| host_labels::mounted_image(name, value).is_some());
+    task.networks = None;
+    task.container.get_or_insert_default().image = container.image;
+
+    let whole = service::read(body)?;
+    let mut spec = ServiceSpec {
+        mode: whole.mode,
+        annotations: Default::default(),
+        task: Default::default(),
+        update: None,
+        rollback: None,
+        endpoint: Default::default(),
+        sent: None,
+    };
+    spec.annotations.name = whole.annotations.name;
+    spec.annotations.labels.insert(STACK.into(), stack.into());
+    spec.task.placement = whole.task.placement;
+    spec.task.container.image = whole.task.container.image;
+    spec.task.container.labels = labels;
+    Ok(Arc::new(Part {
+        name: spec.annotations.name.clone(),
+        spec: Some(Arc::new(spec)),
+        auth: images::auth(given),
+        step: Step::Waiting,
+        before: None,
+        is_replaced: false,
+    }))
+}
+
+pub async fn prepare(mut call: Call) -> Answer {
+    let mut request = read_request(&mut call).await?;
+    let view = call.backend.view().await?;
+    view.require(Feature::FetchAhead)?;
+    let number = release::next_number(&view, &call.name)?;
+    let mut warnings = images::add_project_files(&view, &mut request);
+    warnings.extend(images::pin(&call, &view, &mut request, &mut Vec::new()).await?);
+    images::pin_mounts(&call, &view, &mut request).await;
+
+    let parts = request.services().iter().map(|it| {
+        part(&call.name, it).map_err(|error| trial::of("service", it.spec().name(), error))
+    });
+    let parts = parts.collect::<Result<Vec<_>, _>>()?;
+    images::check_use(&call, &view, &request, &parts).await?;
+    let head = Release {
+        stack: call.name.clone(),
+        number,
+        id: rand::random(),
+        is_preparing: true,
+        ..Release::default()
+    };
+    for write in release::begin(&view, &head, &parts) {
+        if matches!(write, Write::StageRelease { .. }) {
+            call.write(write).await?;
+        }
+    }
+    call::ok(&ReleasePlan {
+        number,
+        warnings,
+        ..ReleasePlan::default()
+    })
+}

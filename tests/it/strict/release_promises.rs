@@ -1,0 +1,7 @@
+//! A release does what it says, and stops nothing before it can go on.
+
+mod edits;
+mod files;
+mod images;
+mod late_nodes;
+mod variables;

@@ -1,0 +1,176 @@
+//! Random edits of a project, each followed by a deployment from another machine, a failing one, or a rollback. What
+//! the tasks and routes answer is compared with what the project has said. Requires root.
+
+use crate::harness::gateway::{Kind, Site, Visitor};
+use crate::harness::project::{PATIENT, Project};
+use crate::harness::{run, sized, until_value};
+use std::collections::{BTreeMap, BTreeSet};
+use wsw_test_support::corrupt::Mutator;
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+/// Edits in one swarm.
+const LENGTH: u64 = 100;
+/// Copies what a task has got to one page.
+const SERVER: &str = "[sh, -c, 'mkdir /www; (echo $$WORD; cat /run/secrets/* /fixed /own /dir/*) >/www/page; exec httpd -f -h /www']";
+
+/// Each number is the version of one thing that a service gets.
+#[derive(Debug, Clone, Default, PartialEq)]
+struct Service {
+    variable: u64,
+    secret: u64,
+    fixed: u64,
+    own: u64,
+    /// Files of a writable directory, besides one that always stays.
+    directory: BTreeMap<&'static str, u64>,
+    host: u64,
+    user: u64,
+}
+
+type Services = BTreeMap<&'static str, Service>;
+
+fn edit(services: &mut Services, dice: &mut Mutator, version: u64) {
+    let name = NAMES[dice.below(NAMES.len())];
+    let (is_last, choice) = (services.len() == 1, dice.below(9));
+    let service = services.entry(name).or_default();
+    match choice {
+        0 => service.variable = version,
+        1 => service.secret = version,
+        2 => service.fixed = version,
+        3 => service.own = version,
+        4 | 5 => drop(service.directory.insert(NAMES[dice.below(2)], version)),
+        6 if dice.below(2) == 0 => drop(service.directory.pop_first()),
+        6 if !is_last => drop(services.remove(name)),
+        7 => service.host = version,
+        _ => service.user = version,
+    }
+}
+
+fn write(project: &Project, services: &Services, fails: bool) {
+    let (mut text, mut secrets) = (String::new(), String::new());
+    for (name, it) in services {
+        let _ = std::fs::remove_dir_all(project.path().join(name));
+        let single = [
+            ("secret", it.secret),
+            ("fixed", it.fixed),
+            ("own", it.own),
+            ("dir/z", 0),
+        ];
+        let files = it
+            .directory
+            .iter()
+            .map(|(file, it)| (format!("dir/{file}"), *it));
+        for (file, version) in files.chain(single.map(|it| (it.0.to_owned(), it.1))) {
+            project.write(&format!("{name}/{file}"), format!("{file} {version}\n"));
+        }
+        // The password is `test`.
+        let users = format!("u{}:{{SHA}}qUqP5cyxm6YcTAhz05Hph5gvu9M=\n", it.user);
+        project.write(&format!("{name}/users"), users);
+
+        let (host, variable) = (it.host, it.variable);
+        text += &format!(
+            "  {name}:
+    {{image: eon01/infinite, stop_signal: SIGKILL, command: {SERVER}, environment: [WORD={variable}], secrets: [{name}],
+    volumes: ['./{name}/fixed:/fixed:ro', './{name}/own:/own', './{name}/dir:/dir'], deploy: *fast,
+    labels: {{wsw.http.route: {name}{host}.test, wsw.http.tls: 'off', wsw.http.auth: {name}-users}}}}\n"
+        );
+        secrets +=
+            &format!("  {name}: {{file: {name}/secret}}\n  {name}-users: {{file: {name}/users}}\n");
+    }
+    if fails {
+        let others = Vec::from_iter(services.keys().copied()).join(", ");
+        let keys = Kind::Container.failing();
+        text += &format!(
+            "  last: {{{keys}, restart: 'no', depends_on: [{others}], deploy: {PATIENT}}}\n"
+        );
+    }
+    project.compose(&format!("services:\n{text}secrets:\n{secrets}"));
+}
+
+fn check(site: &Site, services: &Services) {
+    let listed = |line: &str| BTreeSet::from_iter(site.line(line).ok().lines().map(str::to_owned));
+    let names = services.keys().map(|name| format!("app_{name}"));
+    assert_eq!(listed("service ls --format {{.Name}}"), names.collect());
+    let hosts = services
+        .iter()
+        .map(|(name, it)| format!("http://{name}{}.test", it.host));
+    assert_eq!(listed("route ls --format {{.URL}}"), hosts.collect());
+
+    for (name, it) in services {
+        let files = it
+            .directory
+            .iter()
+            .map(|(file, version)| format!("dir/{file} {version}\n"));
+        let Service {
+            variable,
+            secret,
+            fixed,
+            own,
+            ..
+        } = it;
+        let files: String = files.collect();
+        let page =
+            format!("{variable}\nsecret {secret}\nfixed {fixed}\nown {own}\n{files}dir/z 0\n");
+        let visitor = Visitor::at(site).with(&["-u", &format!("u{}:test", it.user)]);
+        let url = format!("http://{name}{}.test/page", it.host);
+        // The gateway gets its table a moment later.
+        let answer = until_value(
+            "the page",
+            || visitor.try_get(&url).ok().map(|it| (it.status, it.body)),
+            |it| it.as_ref().is_some_and(|it| it.0 == 200),
+        );
+        assert_eq!(answer.unwrap().1, page, "{name}");
+    }
+}
+
+fn play(seed: u64, length: u64) {
+    let (site, project) = (Site::of(1, Kind::Container), Project::new(""));
+    let (mut dice, mut history) = (Mutator::new(seed), Vec::<(String, Services)>::new());
+    let mut services = Services::from([("a", Service::default())]);
+    for version in 1..=length {
+        let (mut next, choice) = (services.clone(), dice.below(8));
+        (0..=dice.below(2)).for_each(|_| edit(&mut next, &mut dice, version));
+        println!("seed {seed}, edit {version}, choice {choice}: {next:?}");
+        // Services come and go, and leave their volumes behind.
+        let deploy = || run(&mut project.over_ssh(&site, "--yes --force"));
+        match (choice, history.iter().rev().nth(1)) {
+            (0, Some((number, earlier)))
+                if site.releases().contains(&format!("{number} complete")) =>
+            {
+                site.line(&format!("stack rollback --force app {number}"))
+                    .ok();
+                services = earlier.clone();
+            }
+            (1, Some(_)) => {
+                write(&project, &next, true);
+                assert!(deploy().failed().contains("was rolled back"));
+            }
+            _ => {
+                write(&project, &next, false);
+                deploy().ok();
+                services = next;
+            }
+        }
+        check(&site, &services);
+
+        let releases = site.releases();
+        let last = releases
+            .rsplit(", ")
+            .next()
+            .and_then(|it| it.strip_suffix(" complete"));
+        history.extend(last.map(|number| (number.to_owned(), services.clone())));
+    }
+}
+
+#[test]
+fn swarm_is_as_the_project_says_after_each_release_and_rollback() {
+    let number = |name: &str| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
+    let first = number("WSW_EDIT_SEED").unwrap_or(1);
+    let count = number("WSW_EDITS").unwrap_or(sized(12, 2_000));
+    for swarm in 0..count.div_ceil(LENGTH) {
+        let length = LENGTH.min(count - swarm * LENGTH);
+        // The thread enters the network of its swarm.
+        let played = std::thread::spawn(move || play(first + swarm, length)).join();
+        played.unwrap_or_else(|_| panic!("seed {} fails", first + swarm));
+    }
+    println!("{count} edits, no difference");
+}

@@ -1,0 +1,95 @@
+//! Images are there before a task stops. Requires root.
+
+use crate::harness::gateway::{Kind, Site};
+use crate::harness::project::Project;
+use crate::harness::{for_each_kind, guest, run, until_value};
+use wsw_test_support::corrupt::Mutator;
+
+for_each_kind!(
+    task_runs_on_while_its_image_crosses_a_slow_link,
+    missing_image_changes_nothing_and_prepare_deploys_nothing
+);
+
+/// Writes the context of an image that runs for ever, and has a file that cannot be compressed.
+fn write_context(project: &Project, kind: Kind, kibibytes: u64) {
+    let mut dice = Mutator::new(kibibytes);
+    let payload = (0..kibibytes * 128).flat_map(|_| dice.number().to_le_bytes());
+    project.write("payload", Vec::from_iter(payload));
+    project.write("app.wasm", std::fs::read(guest("files")).unwrap());
+    let dockerfile = match kind {
+        Kind::Container => "FROM eon01/infinite\nCOPY payload /\nSTOPSIGNAL SIGKILL",
+        Kind::Wasm => "FROM scratch\nCOPY app.wasm payload /\nENTRYPOINT [\"/app.wasm\", \"wait\"]",
+    };
+    project.write("Dockerfile", dockerfile);
+}
+
+fn platform(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Container => "",
+        Kind::Wasm => "wasi/wasm",
+    }
+}
+
+fn task_runs_on_while_its_image_crosses_a_slow_link(kind: Kind) {
+    let (site, project) = (Site::of(2, kind), Project::new(""));
+    site.cluster.set_heartbeat("10s");
+    for (image, kibibytes) in [("db:1", 1), ("db:2", 4_096)] {
+        write_context(&project, kind, kibibytes);
+        let (context, platform) = (project.path().display(), platform(kind));
+        (site.line(&format!(
+            "build -q --platform={platform} -t {image} {context}"
+        )))
+        .ok();
+    }
+    site.line("service create -q --name db --constraint node.role==worker --mount source=rows,target=/data db:1")
+        .ok();
+    let old = site.running("db");
+
+    site.net.slow(1, 4_000, 50);
+    site.line("service update -d --image db:2 db").ok();
+    let status = || site.json("/services/db")["UpdateStatus"].to_string();
+    until_value("the transfer", status, |it| it.contains("of 4."));
+    assert_eq!(site.running("db"), old);
+    until_value("the update", status, |it| it.contains("update completed"));
+    assert_ne!(site.wait_running("db", 1), old);
+}
+
+fn missing_image_changes_nothing_and_prepare_deploys_nothing(kind: Kind) {
+    let (site, project) = (Site::of(2, kind), Project::new(""));
+    let write = |word: &str, image: &str| {
+        let built = format!("build: ., platform: '{}'", platform(kind));
+        let image = if image.is_empty() { &built } else { image };
+        project.compose(&format!(
+            "services:
+  cache: {{{built}, environment: [WORD={word}], deploy: *fast}}
+  db: {{{image}, depends_on: [cache], volumes: ['rows:/data'], deploy: {{<<: *fast, placement: {{constraints: [node.role==worker]}}}}}}
+volumes: {{rows: {{}}}}"
+        ));
+    };
+    write_context(&project, kind, 1);
+    write("one", "");
+    let prepared = run(&mut project.command(&site, "--prepare")).ok();
+    assert!(prepared.ends_with("Nothing was deployed.\n"), "{prepared}");
+    assert_ne!(
+        site.cluster.workers[0]
+            .line("images -aq")
+            .ok()
+            .lines()
+            .count(),
+        1
+    );
+    assert_eq!(site.line("service ls -q").ok() + &site.releases(), "");
+
+    project.deploy(&site).ok();
+    let tasks = || ["app_cache", "app_db"].map(|it| (site.running(it), site.tasks(it).len()));
+    let before = tasks();
+    write("two", "image: '127.0.0.1:1/db:2'");
+    for arguments in ["--prepare", "--yes --force"] {
+        let failure = run(&mut project.command(&site, arguments)).failed();
+        assert!(failure.contains("cannot fetch its image"), "{failure}");
+    }
+    assert_eq!(
+        (tasks(), site.releases()),
+        (before, "1 complete, 2 rolled back".into())
+    );
+}

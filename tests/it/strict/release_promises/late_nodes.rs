@@ -1,0 +1,53 @@
+//! Releases for a node that is offline. Requires root.
+
+use crate::harness::gateway::{Kind, Site};
+use crate::harness::project::Project;
+use crate::harness::{for_each_kind, until_value};
+
+for_each_kind!(offline_node_is_pending_and_goes_back_alone);
+
+fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
+    let (site, project) = (Site::of(2, kind), Project::new(""));
+    kind.load(&site.cluster);
+    project.write("page", "one");
+    let write = |keys: &str| {
+        let settings = "{mode: global, placement: {constraints: [node.role==worker]}, restart_policy: {delay: 100ms}}";
+        project.compose(&format!(
+            "services: {{till: {{{keys}, stop_grace_period: 1s, labels: {{wsw.offline: keep}}, deploy: {settings}}}}}"
+        ));
+    };
+    let good = kind.server("page");
+    write(&good);
+    project.deploy(&site).ok();
+
+    site.cluster.set_heartbeat("1s");
+    site.net.isolate(1);
+    site.cluster
+        .wait_state(&site.cluster.workers[0].id(), "down");
+    site.cluster.set_heartbeat("10s");
+    write(kind.failing());
+    let said = project.deploy(&site).ok();
+    assert!(
+        said.contains("Release 2 of app is pending: app_till: waits for"),
+        "{said}"
+    );
+    site.wait_release("2 pending");
+
+    site.net.heal();
+    site.wait_release("2 partly rolled back");
+    let failing_tasks = || {
+        let tasks = site.tasks("app_till").into_iter();
+        let wanted = tasks.filter(|it| it["DesiredState"] == "running");
+        Vec::from_iter(wanted.map(|it| it["Spec"].to_string().contains("/missing")))
+    };
+    until_value("only the earlier version", failing_tasks, |it| {
+        it == &[false]
+    });
+    site.wait_running("app_till", 1);
+    let problems = site.line("service why app_till").out;
+    assert!(problems.contains("keeps its earlier version"), "{problems}");
+
+    write(&format!("{good}, environment: [V=3]"));
+    project.deploy(&site).ok();
+    site.wait_release("3 complete");
+}

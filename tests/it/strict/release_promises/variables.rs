@@ -1,0 +1,70 @@
+//! Single variables of a source, and the logs of its releases. Requires root.
+
+use super::super::sources::{grant, project};
+use crate::harness::gateway::{Kind, Site, store};
+use crate::harness::git::{GitServer, Repository};
+use crate::harness::{Prerequisite::Program, for_each_kind, require};
+
+for_each_kind!(variable_is_a_release_that_can_be_rolled_back);
+
+fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
+    require!(Program("git"));
+    let (site, repository) = (Site::of(1, kind), Repository::new());
+    let server = GitServer::start(repository.directory());
+    let compose = project(kind, &repository);
+    let first = repository.commit(&[("deploy/compose.yaml", &compose), ("page", "one")]);
+    grant(&site);
+    store(&site, "secret", "variables", "WORD=stored\n");
+    let url = server.url("#main:deploy");
+    (site.line(&format!(
+        "source add --interval 1h --env-secret variables app {url}"
+    )))
+    .ok();
+    let word = || {
+        site.json("/services/app_web")["Spec"]["TaskTemplate"]["ContainerSpec"]["Env"][0].clone()
+    };
+
+    let value = "WORD=open \"$sesame\" #1";
+    assert!(
+        site.wsw(&["source", "env", "set", "app", value])
+            .ok()
+            .ends_with("as release 2.\n")
+    );
+    assert_eq!(word(), value);
+    let shown = [
+        "source env ls app",
+        "stack history app",
+        "source logs app",
+        "audit",
+    ];
+    let shown = shown.map(|it| site.line(it).ok());
+    assert_eq!(shown[0], "WORD\n");
+    assert!(shown[1].contains("variables WORD"), "{}", shown[1]);
+    assert!(!(shown.concat() + &site.log()).contains("sesame"));
+
+    site.line("stack rollback app").ok();
+    assert_eq!(site.line("source env ls app").ok(), "");
+    let second = repository.commit(&[("page", "two")]);
+    site.line("source sync app").ok();
+    assert_eq!(word(), "WORD=stored");
+    for (release, own, other) in [(1, &first, &second), (4, &second, &first)] {
+        let log = site
+            .line(&format!("source logs --release {release} app"))
+            .ok();
+        assert!(log.contains(own) && !log.contains(other), "{log}");
+    }
+
+    site.line("source env set app WORD=again").ok();
+    site.line("source env rm app WORD").ok();
+    assert_eq!(word(), "WORD=stored");
+    assert!(
+        site.line("source env rm app WORD")
+            .failed()
+            .contains("was not set")
+    );
+    assert!(
+        site.line("source env set app A/B=1")
+            .failed()
+            .contains("only letters")
+    );
+}
