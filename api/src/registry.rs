@@ -52,6 +52,14 @@ impl RegistryAuth {
         Self(text.into())
     }
 
+    /// Returns the login in a secret with `USER:PASSWORD`, for the repository of one image.
+    pub fn of_secret(content: &[u8], image: &str) -> Option<Self> {
+        let (user, password) = str::from_utf8(content).ok()?.trim().split_once(':')?;
+        let json = serde_json::json!({"username": user, "password": password});
+        let login = Self::new(&URL_SAFE.encode(json.to_string()));
+        Some(login.or_for_image(image).or_for_repositories(&[image.to_owned()]))
+    }
+
     /// Length of the header's text.
     pub fn size(&self) -> usize {
         self.0.len()

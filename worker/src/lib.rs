@@ -26,6 +26,7 @@ mod clock;
 mod containers;
 mod controllers;
 mod description;
+mod direct_calls;
 mod disk;
 mod driver;
 mod events;

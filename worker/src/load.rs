@@ -4,6 +4,7 @@
 //! ```text
 //! shims ── Stats (CPU time, requests of Wasm tasks) ────────┐
 //! gateway ── its requests to tasks of all nodes ────────────┤
+//! kernel ── connections to containers without port or route ┤
 //! net shim ── connections to containers ────────────────────┴─► Meter ──► LoadReports ──► session
 //! ```
 //! Owns: the previous measurement of each task.
@@ -15,12 +16,14 @@
 use crate::board::Board;
 use crate::board::loads::rounded;
 use crate::controllers;
+use crate::direct_calls::Calls;
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use wsw_api::automation::Load;
+use wsw_api::gateway::{labels::has_routes, traefik};
 use wsw_api::time::Nanos;
 use wsw_api::usage::{ServedCount, Usage};
 use wsw_api::{ServiceId, TaskId};
@@ -51,17 +54,20 @@ const QUIET_PACKETS: u64 = 4;
 pub(crate) struct Totals {
     pub served: ServedCount,
     pub cpu: Nanos,
-    /// Containers receive packets. The kernel forwards calls of other containers to them, which are
-    /// counted nowhere.
+    /// Containers receive packets, which may be calls of other containers.
     has_traffic: bool,
+    /// Connections that containers have accepted in the period, and those that are open at its end.
+    calls: Calls,
 }
 
 impl Totals {
     fn load(self, elapsed: Nanos) -> Load {
+        // Neither a health check nor an idle pool of connections is load.
+        let calls = if self.has_traffic { self.calls } else { Calls::default() };
         Load {
-            in_flight: rounded(self.served.busy.into(), elapsed),
+            in_flight: rounded(self.served.busy.into(), elapsed).max(calls.open.try_into().unwrap_or(u32::MAX)),
             // Not zero, or a service that only other containers use would be put to sleep.
-            begun: self.served.begun.max(self.has_traffic.into()),
+            begun: (self.served.begun.max(calls.accepted)).max(self.has_traffic.into()),
             cpu: self.cpu,
             elapsed,
         }
@@ -85,6 +91,8 @@ pub(crate) struct Sample {
     pub tasks: BTreeMap<TaskId, (ServiceId, Usage)>,
     /// Connections to containers.
     served: BTreeMap<ServiceId, ServedCount>,
+    /// Of the containers that only other tasks call.
+    calls: BTreeMap<TaskId, Calls>,
     /// Requests through the gateway.
     routed: BTreeMap<ServiceId, ServedCount>,
 }
@@ -107,6 +115,10 @@ impl Sample {
                 |usage: &Usage| usage.traffic.map_or(0, |traffic| traffic.received.packets);
             let packets = received(usage).saturating_sub(received(before));
             totals.has_traffic |= packets > QUIET_PACKETS;
+            if let Some((now, before)) = self.calls.get(task).zip(earlier.calls.get(task)) {
+                totals.calls.accepted += now.accepted.saturating_sub(before.accepted);
+                totals.calls.open += now.open;
+            }
         }
         for (task, (service, usage)) in &self.tasks {
             let is_new = !earlier.running.contains(task);
@@ -174,6 +186,14 @@ impl Meter {
         }
     }
 
+    /// Returns the process of a task that has neither a port nor a route. The connections of others would count twice.
+    fn pid_if_internal(&self, task: TaskId) -> Option<u32> {
+        let template = self.board.get(task)?.template?;
+        let labels = &template.annotations.labels;
+        let is_public = !template.endpoint.ports.is_empty() || has_routes(labels) || traefik::has_labels(labels);
+        self.board.controllers.of(task).ok().filter(|_| !is_public)?.pid()
+    }
+
     /// Measures the tasks of these services on this node, without the requests through the gateway.
     pub(crate) async fn measure_tasks(&self, services: &BTreeSet<ServiceId>) -> Sample {
         let running = self.board.running_of(services);
@@ -193,10 +213,18 @@ impl Meter {
         });
         let usages = usages.buffer_unordered(MAX_CALLS);
         let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_TIMEOUT));
+        let tasks: BTreeMap<_, _> = tasks.filter_map(std::future::ready).collect().await;
+        let has_network = tasks.iter().filter(|(_, (_, usage))| usage.traffic.is_some());
+        let pids = Vec::from_iter(has_network.filter_map(|(task, _)| Some((*task, self.pid_if_internal(*task)?))));
+        let calls = tokio::task::spawn_blocking(move || {
+            let read = pids.into_iter().filter_map(|(task, pid)| Some((task, Calls::of(pid)?)));
+            read.collect()
+        });
         Sample {
             running: ids,
             routed: BTreeMap::new(),
-            tasks: tasks.filter_map(std::future::ready).collect().await,
+            calls: calls.await.unwrap_or_default(),
+            tasks,
             served: self.handover.served(&here).await.into_iter().collect(),
         }
     }
@@ -225,7 +253,7 @@ mod tests {
             running: rows.iter().map(|(number, ..)| task_id(*number)).collect(),
             tasks: rows.iter().map(task).collect(),
             served: served.into_iter().collect(),
-            routed: BTreeMap::new(),
+            ..Sample::default()
         }
     }
 

@@ -82,6 +82,8 @@ labels! {
         FOLLOW_AGE = "wsw.follow.age": Text("a duration such as 48h"), default: "0", feature: DELIVERY;
         /// With `notify`, a new image is only reported.
         FOLLOW_MODE = "wsw.follow.mode": Choice(&["release", "notify"]), default: "release", feature: DELIVERY;
+        /// Secret of the service's stack with `USER:PASSWORD` for the registry, in place of the stored login.
+        FOLLOW_SECRET = "wsw.follow.secret": Text("the name of a secret"), feature: Some(Feature::BoundCredentials);
     }
     Route {
         /// Domain names that lead to the service, each with an optional path.

@@ -96,7 +96,9 @@ async fn services(session: &Session) -> Result<(), Error> {
     let (mut shown, mut busy) = (String::new(), Instant::now());
     loop {
         let list = alert::problems(session).await?.problems;
-        let (own, others): (Vec<_>, Vec<_>) = list.iter().partition(|it| it.object == "service");
+        // A job's failure is older than the restore, and is only shown.
+        let (own, others): (Vec<_>, Vec<_>) =
+            (list.iter()).partition(|it| it.object == "service" && it.kind != Kind::JobFailed.as_str());
         let starting = own.iter().filter(|it| it.kind == Kind::Starting.as_str());
         let starting: Vec<&str> = starting.map(|it| it.name.as_str()).collect();
         if own.is_empty() || (starting.is_empty() && busy.elapsed() > PATIENCE) {

@@ -7,6 +7,7 @@
 //! Invariants: the tag never changes. A digest is released once, in the write that records it. A claimed volume
 //! has a new backup first, unless its backups are turned off.
 
+use crate::store::places;
 use crate::control::check_tag;
 use crate::plan::standing::{Standing, standing};
 use crate::refusal::description;
@@ -22,7 +23,9 @@ use wsw_api::labels::{BACKUP, BACKUP_TO};
 use wsw_api::object::{Service, UpdateState, UpdateStatus};
 use wsw_api::outside::Outside;
 use wsw_api::reference::name_and_digest;
-use wsw_api::registry::RegistryAuth;
+use wsw_api::registry::{AuthFrom, RegistryAuth};
+use wsw_api::labels::FOLLOW_SECRET;
+use wsw_api::payload::PayloadKind;
 use wsw_api::release::{DEFAULT_TIMEOUT, Part, Release, State, Step};
 use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::ServiceSpec;
@@ -170,7 +173,7 @@ pub fn due(view: &Store, wall: Time, mint: &mut Mint<'_>) -> Due {
                 let writes = vec![tried(
                     &[&follower],
                     Phase::Updating,
-                    follower.update(Rollback::No),
+                    with_login(view, follower.service, follower.update(Rollback::No)),
                 )];
                 due.writes.push(checked(view, &[&follower], writes, mint));
             }
@@ -193,7 +196,28 @@ fn question(view: &Store, service: &Service) -> Question {
         is_known: view.followed(&service.id).is_some_and(is_known),
         service: service.id,
         image: service.spec.task.container.image.clone(),
-        auth: view.registry_auth(&service.id).and_then(|it| it.current),
+        auth: login_in_secret(view, service).or_else(|| view.registry_auth(&service.id)?.current),
+    }
+}
+
+/// Returns the login that a service names. It is read each time, so it can be renewed while a stored one expires.
+fn login_in_secret(view: &Store, service: &Service) -> Option<RegistryAuth> {
+    let labels = &service.spec.annotations.labels;
+    let name = places::secret_name(view, &service.spec, labels.get(FOLLOW_SECRET)?);
+    let secret = view.payload_by_name(PayloadKind::Secret, &name)?;
+    let is_own = stack_of(&secret.spec.annotations.labels) == stack_of(labels);
+    RegistryAuth::of_secret(secret.spec.data.reveal(), &service.spec.task.container.image).filter(|_| is_own)
+}
+
+/// Gives an update the login with which its image was found.
+fn with_login(view: &Store, service: &Service, write: Write) -> Write {
+    match login_in_secret(view, service) {
+        None => write,
+        auth => Write::WithRegistryAuth {
+            write: Box::new(write),
+            auth,
+            from: AuthFrom::Spec,
+        },
     }
 }
 

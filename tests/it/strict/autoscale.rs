@@ -158,6 +158,27 @@ fn containers_wake_and_follow_their_load() {
     assert_eq!(node.running("idle").len(), 2);
 }
 
+#[test]
+fn calls_of_other_containers_are_load() {
+    require!(Root, crate::harness::overlay::tun());
+    let node = node_with_image();
+    node.line("network create -d overlay inner").ok();
+    let create = |name: &str, flags: &str, script: &str| {
+        let create = format!("service create -d --name {name} --network inner {flags} eon01/infinite sh -c");
+        node.line_with(&create, &[&[script]]).ok();
+    };
+    for (name, target) in [("short", "rate=1"), ("long", "inflight=1")] {
+        let flags = format!("--label wsw.scale.max=2 --label wsw.scale.target={target}");
+        create(name, &flags, "exec busybox nc -ll -p 80 -e cat");
+        node.wait_running(name, 1);
+    }
+    let talk = "while echo; do usleep 50000; done | busybox nc long 80";
+    let call = "while :; do echo | busybox nc short 80; usleep 100000; done";
+    create("caller", "", &format!("for n in 1 2 3; do (while :; do {talk}; done) & done; {call}"));
+    node.wait_running("short", 2);
+    node.wait_running("long", 2);
+}
+
 /// Flags of `service create`, and part of the error message.
 const REFUSED: &[(&str, &[&str])] = &[
     (

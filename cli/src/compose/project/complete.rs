@@ -113,7 +113,7 @@ fn uses(service: &Value) -> Vec<(&'static str, &str)> {
 /// label's value.
 pub fn payload_in<'a>(label: &str, value: &'a Value) -> Option<(&'static str, &'a str)> {
     match labels::find(label)?.name {
-        BACKUP_SECRET | HTTP_AUTH => Some(("secrets", value.as_str()?)),
+        BACKUP_SECRET | HTTP_AUTH | labels::FOLLOW_SECRET => Some(("secrets", value.as_str()?)),
         HTTP_TLS => Some(("secrets", value.as_str()?.strip_prefix("secret:")?)),
         HTTP_ERROR_PAGE => Some(("configs", value.as_str()?)),
         _ => None,

@@ -78,7 +78,7 @@ impl Asks<'_> {
                 }
             }
             Id::BACKUP_TO => self.add(field, Ask::Grant(Grant::backup_to(value))),
-            Id::BACKUP_SECRET => {
+            Id::BACKUP_SECRET | Id::FOLLOW_SECRET => {
                 let name = places::secret_name(self.view, self.spec, value);
                 self.uses(field, Kind::Secret, &name);
             }

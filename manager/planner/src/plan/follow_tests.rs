@@ -161,3 +161,17 @@ fn latest_is_refused_with_a_volume() {
     let error = world.write(write).unwrap_err();
     assert!(error.message.contains("name a version"), "{error}");
 }
+
+#[test]
+fn login_in_a_secret_is_read_each_time_and_reaches_the_nodes() {
+    let (mut world, id) = following(&[(wsw_api::labels::FOLLOW_SECRET, "login")]);
+    let stored = |world: &World| world.store.registry_auth(&id).and_then(|it| it.current);
+    for (word, answer) in [("ada:first", 'b'), ("ada:renewed", 'c')] {
+        let secret = world.create_secret("login", word, &[]);
+        lead(&mut world, HOUR, Ok(answer));
+        let login = wsw_api::registry::RegistryAuth::of_secret(word.as_bytes(), "app:1");
+        assert_eq!((letter(&world, id), stored(&world)), (answer, login));
+        pass(&mut world, 10);
+        world.write(Write::RemovePayload { id: secret.id }).unwrap();
+    }
+}

@@ -1,8 +1,8 @@
 //! The files that a path had at a look, where each came from, and whether the path has them still.
 //!
 //! The kernel does not say who has changed a file. So a change counts as a loss only on evidence that no task made it:
-//! the path is another one, the file is in Git's index, it is a copy with an earlier time, or it has its first
-//! content again.
+//! no task had the path, the path is another one, the file is in Git's index, it is a copy with an earlier time, it has
+//! its first content again, or nearly all of the old data has vanished at once.
 
 use super::tree::{Sample, Stamp, Tree, is_same};
 use serde::{Deserialize, Serialize};
@@ -12,12 +12,19 @@ use std::time::Duration;
 
 /// Files by which Git keeps a directory that has no data.
 pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
-/// Files that stand for a path: the newest of those that are not Git's.
-const MAX_WITNESSES: usize = 32;
-/// Age below which a file that vanishes beside a running task was probably a job in a queue.
-const LASTING: Duration = Duration::from_secs(600);
+/// Endings of the files that editors keep beside an open one.
+const SCRATCH: [&str; 3] = [".swp", ".swo", "~"];
+/// Files that stand for a path: this many of the newest, and of the largest. Those of Git come last.
+const WITNESSES: usize = 16;
+/// Ages from which a file is no job in a queue and no part of a batch: in general, and if it has outlived a task.
+const LASTING: Duration = Duration::from_secs(24 * 3_600);
+const LASTING_AT_START: Duration = Duration::from_secs(600);
 /// Size of a lock or of a process ID, which tasks remove as they exit.
 const TRIFLE_BYTES: u64 = 64;
+/// Bytes that an edit takes out of a file.
+const EDIT_BYTES: u64 = 2 << 10;
+/// Data is gone if it was this many times as large as what is left, such as a log and settings.
+const LOST_TO_LEFT: u64 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum Origin {
@@ -45,7 +52,8 @@ impl File {
 
     /// True if an editor could have made the other file of this one.
     fn is_edited_to(&self, other: &Stamp) -> bool {
-        !self.sample.is_binary && other.bytes >= self.stamp.bytes / 2
+        let lost = self.stamp.bytes.saturating_sub(other.bytes);
+        !self.sample.is_binary && lost <= EDIT_BYTES.min(other.bytes)
     }
 }
 
@@ -54,13 +62,32 @@ pub(super) struct Listing {
     files: BTreeMap<String, File>,
     pub entries: usize,
     /// Of all files that were scanned.
-    pub bytes: u64,
+    bytes: u64,
     /// The path has more entries than were scanned.
     is_cut: bool,
 }
 
 fn is_placeholder(name: &str) -> bool {
     GIT_PLACEHOLDERS.contains(&name.rsplit('/').next().unwrap_or(name))
+}
+
+fn is_trivial(name: &str) -> bool {
+    is_placeholder(name) || SCRATCH.iter().any(|it| name.ends_with(it))
+}
+
+/// Returns the files that are not Git's.
+fn own_files(now: &Tree) -> impl Iterator<Item = &Stamp> {
+    let files = now.scan().files.iter().filter(|it| !is_trivial(it.0));
+    files.map(|it| it.1).filter(|it| !now.is_checked_out(it))
+}
+
+/// True if a path is as Git checks it out.
+pub(super) fn is_seed(now: &Tree) -> bool {
+    own_files(now).next().is_none()
+}
+
+fn sum<'a>(files: impl Iterator<Item = &'a Stamp>) -> u64 {
+    files.fold(0, |sum, it| sum.saturating_add(it.bytes))
 }
 
 /// True if a directory has what Git leaves in place of data, and nothing else.
@@ -73,9 +100,12 @@ impl Listing {
     /// Lists a path again. `by_tasks` says that tasks have had it since this listing.
     pub fn next(&self, now: &Tree, by_tasks: bool) -> Self {
         let scan = now.scan();
-        let all = scan.files.iter().filter(|(name, _)| !is_placeholder(name));
+        let all = scan.files.iter().filter(|(name, _)| !is_trivial(name));
         let mut all = Vec::from_iter(all.map(|it| (now.is_checked_out(it.1), it.0, *it.1)));
         all.sort_by_key(|(is_of_git, _, stamp)| (*is_of_git, Reverse(stamp.modified)));
+        if let Some(others) = all.get_mut(WITNESSES..) {
+            others.sort_by_key(|(is_of_git, _, stamp)| (*is_of_git, Reverse(stamp.bytes)));
+        }
 
         let describe = |(is_of_git, name, stamp): (bool, &String, Stamp)| {
             let old = self.files.get(name);
@@ -84,6 +114,8 @@ impl Listing {
                 _ => now.sample(name, &stamp),
             };
             let origin = match old {
+                // A commit of a database does not make it a seed.
+                Some(old) if old.origin == Origin::Task && old.sample == sample && sample.is_binary => Origin::Task,
                 _ if is_of_git => Origin::Git,
                 Some(old) if old.origin == Origin::Task || old.sample == sample => old.origin,
                 _ if by_tasks && !stamp.is_copy() => Origin::Task,
@@ -104,11 +136,27 @@ impl Listing {
             (name.clone(), file)
         };
         Self {
-            files: all.into_iter().take(MAX_WITNESSES).map(describe).collect(),
+            files: all.into_iter().take(2 * WITNESSES).map(describe).collect(),
             entries: scan.entries,
-            bytes: (scan.files.values()).fold(0, |sum, it| sum.saturating_add(it.bytes)),
+            bytes: sum(scan.files.values()),
             is_cut: scan.is_cut(),
         }
+    }
+
+    /// Notes that a task is about to start on these files.
+    pub fn at_start(mut self) -> Self {
+        for file in self.files.values_mut() {
+            file.is_lasting |= file.stamp.age() >= LASTING_AT_START;
+        }
+        self
+    }
+
+    /// True if a new listing is worth a write to the disk, although tasks are known to write.
+    pub fn has_news(&self, now: &Tree) -> bool {
+        let bytes = sum(now.scan().files.values());
+        let mut seeds = self.files.iter().filter(|it| it.1.origin != Origin::Task);
+        bytes.min(self.bytes) < bytes.max(self.bytes) / 2
+            || seeds.any(|(name, file)| now.stamp(name) != Some(file.stamp))
     }
 
     /// Returns the listing in which all files count as written by tasks.
@@ -137,7 +185,9 @@ impl Listing {
     pub fn missing_from(&self, now: &Tree) -> Option<&str> {
         let is_missing = |(name, file): &(&String, &File)| match (file.origin, now.stamp(name)) {
             (Origin::Git, _) => false,
-            (_, None) => true,
+            (Origin::Task, None) => true,
+            // A build or a release drops files too, but brings others.
+            (Origin::Found, None) => is_seed(now) || sum(now.scan().files.values()) < self.bytes / 2,
             (Origin::Task, Some(stamp)) => !file.is_in(now, name, &stamp),
             (Origin::Found, Some(stamp)) => {
                 now.is_checked_out(&stamp)
@@ -149,47 +199,43 @@ impl Listing {
         missing.or((self.is_cut && !self.is_written()).then_some(""))
     }
 
-    /// Returns a file of tasks that somebody else has overwritten, as `git reset --hard` and `rsync` do.
-    pub fn overwritten(&self, now: &Tree) -> Option<&str> {
+    /// Returns a file that somebody else has overwritten, as `git reset --hard` and `rsync` do. `by_tasks` says that
+    /// tasks may have changed the path since this listing.
+    pub fn overwritten(&self, now: &Tree, by_tasks: bool) -> Option<&str> {
         let is_overwritten = |(name, file): &(&String, &File)| {
-            let Some(stamp) = now.stamp(name).filter(|it| *it != file.stamp) else {
+            let changed = now.stamp(name).filter(|it| *it != file.stamp);
+            let Some(stamp) = changed.filter(|it| !file.is_edited_to(it)) else {
                 return false;
             };
+            let is_new = !is_same(stamp.identity, file.stamp.identity);
             // No task can replace a file that is mounted by itself. An empty one is a person's wish to begin anew.
-            let is_remounted = name.is_empty() && stamp.bytes > 0;
-            let is_foreign = || {
-                !is_same(stamp.identity, file.stamp.identity)
-                    && (is_remounted || stamp.is_copy() || now.is_checked_out(&stamp))
+            let is_remounted = is_new && name.is_empty();
+            let has_shrunk = !by_tasks && stamp.bytes < file.stamp.bytes;
+            let is_foreign = match file.origin {
+                Origin::Git => false,
+                _ if is_new && now.is_checked_out(&stamp) => true,
+                Origin::Found => false,
+                Origin::Task => {
+                    (stamp.bytes > 0 && (is_remounted || has_shrunk))
+                        || (is_new && stamp.is_copy())
+                        || file.seed.is_some_and(|it| it == now.sample(name, &stamp))
+                }
             };
-            let is_seed = || (file.seed).is_some_and(|it| it == now.sample(name, &stamp));
-            !file.is_edited_to(&stamp)
-                && (is_foreign() || is_seed())
-                && !file.is_in(now, name, &stamp)
+            is_foreign && !file.is_in(now, name, &stamp)
         };
-        let mut own = self.of_origin(Origin::Task);
-        own.find(is_overwritten).map(|it| it.0.as_str())
+        self.files.iter().find(is_overwritten).map(|it| it.0.as_str())
     }
 
-    /// Returns one of the files of a directory that has only those of Git left, as after `git clean`. `by_tasks` says
-    /// that tasks have had the directory since this listing.
+    /// Returns one of the files of a directory that has lost nearly all of its data, as after `git clean`.
     pub fn cleaned(&self, now: &Tree, by_tasks: bool) -> Option<&str> {
-        let own = || self.files.iter().filter(|it| it.1.origin != Origin::Git);
-        let data = || own().filter(|it| it.1.is_lasting || !by_tasks);
-        let (name, _) = data().max_by_key(|it| it.1.stamp.bytes)?;
-        if own().any(|(name, _)| now.stamp(name).is_some()) {
-            return None;
-        }
-
-        let left = &now.scan().files;
-        let is_of_git =
-            |(name, stamp): (&String, _)| is_placeholder(name) || now.is_checked_out(stamp);
-        let left_bytes = left
-            .values()
-            .fold(0, |sum, it| it.bytes.saturating_add(sum));
-        let lost_bytes = data().fold(0, |sum, it| it.1.stamp.bytes.saturating_add(sum));
-        let is_much =
-            lost_bytes > left_bytes.max(TRIFLE_BYTES) || data().any(|it| it.1.sample.is_binary);
-        (is_much && !left.is_empty() && left.iter().all(is_of_git)).then_some(name)
+        let is_lost = |(name, file): &(&String, &File)| {
+            file.origin != Origin::Git && (file.is_lasting || !by_tasks) && now.stamp(name).is_none()
+        };
+        let lost = Vec::from_iter(self.files.iter().filter(is_lost));
+        let (name, _) = lost.iter().max_by_key(|it| it.1.stamp.bytes)?;
+        let bytes = sum(lost.iter().map(|it| &it.1.stamp));
+        let is_all = || !now.scan().files.is_empty() && bytes / LOST_TO_LEFT >= sum(own_files(now));
+        (bytes > TRIFLE_BYTES && is_all()).then_some(name)
     }
 
     /// Lets the files be as old as those of a service that has run for a while.

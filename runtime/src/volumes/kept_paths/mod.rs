@@ -208,16 +208,11 @@ impl KeptPaths {
         }
 
         let last = &old.listing;
-        let has_changed_much = || {
-            let sizes = now.scan().files.values().map(|it| it.bytes);
-            let bytes = sizes.fold(0, u64::saturating_add);
-            bytes.min(last.bytes) < bytes.max(last.bytes) / 2
-        };
         let is_worth = match look {
             _ if old.is_open != stays_open => true,
             Look::Thorough => true,
             Look::Passing if !last.is_written() => !is_quiet || last.entries <= MAX_PASSING_ENTRIES,
-            Look::Passing => last.entries <= MAX_PASSING_ENTRIES && has_changed_much(),
+            Look::Passing => last.entries <= MAX_PASSING_ENTRIES && last.has_news(now),
         };
         if !is_worth || old.harm(now, is_quiet).is_some() {
             return None;
@@ -244,15 +239,14 @@ impl KeptPaths {
     /// Returns the reason why the path of a record lacks its files, unless a person has accepted that.
     fn loss_of(&self, record: &Kept, all: &[Kept]) -> Option<String> {
         let path = &record.path;
-        let loss = record.loss(all, self.is_quiet(path))?;
-        let acceptance = acceptance(path);
+        let (loss, acceptance) = (record.loss(all, self.is_quiet(path)), acceptance(path));
         if !acceptance.exists() || marker(path).exists() || !path.exists() {
-            return Some(loss);
+            return loss;
         }
-        if let Err(error) = self.begin_anew(path, |listing| listing) {
+        if let Some(Err(error)) = loss.map(|_| self.begin_anew(path, |listing| listing)) {
             return Some(error.to_string());
         }
-        // If it stays, it accepts the next loss within this very directory too.
+        // If it stayed, it would accept the next loss within this very directory too.
         let _ = std::fs::remove_file(acceptance);
         None
     }
@@ -323,7 +317,7 @@ impl KeptPaths {
         let last = earlier.map(|it| it.listing.clone()).unwrap_or_default();
         let new = Kept {
             is_open: true,
-            ..Kept::new(writer, path, self.list(path, &last, by_tasks, true))
+            ..Kept::new(writer, path, self.list(path, &last, by_tasks, true).at_start())
         };
         if new.identity != checked {
             return Err(Error::Waiting(format!(

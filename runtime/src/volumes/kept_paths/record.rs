@@ -1,6 +1,6 @@
 //! What a node knows of one path, and why it lacks the files of its tasks. All calls block.
 
-use super::listing::{Listing, has_only_placeholders};
+use super::listing::{Listing, has_only_placeholders, is_seed};
 use super::tree::{Identity, Tree, identity, is_same};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
@@ -10,6 +10,8 @@ use wsw_api::ServiceId;
 
 /// Directory in a path that waits for its files from a backup, and that cannot be replaced as a whole.
 pub(crate) const RESTORING: &str = ".wsw-restoring";
+/// Files by which the directory of a project is known.
+const OF_PROJECTS: [&str; 5] = [".git", "compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 
 /// A service that writes to paths.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,22 +122,29 @@ impl Kept {
             return None;
         }
 
-        // Editors replace a single file too.
-        let is_parent_new = || (self.path.parent()).is_some_and(|it| differs(self.parent, it));
-        if differs(self.identity, &self.path) && (self.path.is_dir() || is_parent_new()) {
-            let replaced = "a new clone of the project, or another copy, has replaced it";
+        // Editors replace a single file too, and builds a directory.
+        let is_new = differs(self.identity, &self.path);
+        let is_of_new_project = || {
+            (self.path.parent()).is_some_and(|it| differs(self.parent, it))
+                || OF_PROJECTS.iter().any(|it| self.path.join(it).exists())
+        };
+        let (replaced, may_lack_writes) = ("a new clone of the project, or another copy, has replaced it", self.is_open && !is_quiet);
+        let unseen = || format!("{replaced} while tasks may have written to it");
+        if is_new && is_of_new_project() {
             return match self.listing.missing_from(now) {
-                None if is_quiet || !self.is_open => None,
-                None => Some(format!("{replaced} while tasks may have written to it")),
+                None => may_lack_writes.then(unseen),
                 Some("") => Some(replaced.to_owned()),
-                Some(name) => Some(format!("{replaced}, and lacks their {name}")),
+                Some(name) => Some(format!("{replaced}, and lacks {name}")),
             };
         }
-        match self.listing.overwritten(now) {
+
+        let by_tasks = self.is_open && !is_new;
+        match self.listing.overwritten(now, by_tasks) {
             Some("") => Some("another file has overwritten it".to_owned()),
             Some(name) => Some(format!("another file has overwritten {name}")),
-            None => (self.listing.cleaned(now, self.is_open))
-                .map(|name| format!("only the files of Git are left there, without {name}")),
+            None if is_new && may_lack_writes && self.path.is_dir() && is_seed(now) => Some(unseen()),
+            None => (self.listing.cleaned(now, by_tasks))
+                .map(|name| format!("nearly all of that was deleted, such as {name}")),
         }
     }
 
@@ -159,7 +168,7 @@ impl Kept {
         }
         if let Some(harm) = self.harm(&Tree::at(&self.path), is_quiet) {
             return Some(format!(
-                "{harm}; stop the service and put its files back. If it waits even then, or to start on what is there, create the empty file {}",
+                "{harm}. A task that still runs may have the only copy, so save its files with `wsw service exec` first. Then stop the service, and put them back. If it waits even then, or to start on what is there, create the empty file {}",
                 acceptance(&self.path).display()
             ));
         }

@@ -163,8 +163,41 @@ fn git_clean_is_told_from_a_queue_that_is_worked_off() {
         let shop = Shop::running("db");
         shop.write("db/rows");
         pass(&shop);
-        shop.run("git -C shop clean -qfdx");
+        shop.run("git -C shop clean -qfdx; echo started >shop/db/log");
         assert!(shop.waits());
+    }
+}
+
+#[test]
+fn a_copy_of_the_seed_is_no_data_even_without_git() {
+    for script in ["cp origin/db/* shop/db", "rm shop/db/app.db"] {
+        let shop = Shop::running("db");
+        shop.run("rm -rf shop/.git; echo newer >origin/db/app.db");
+        shop.write("db/app.db");
+        shop.stop();
+        shop.run(script);
+        assert!(shop.waits(), "{script}");
+    }
+}
+
+#[test]
+fn a_database_is_missed_among_newer_files_and_after_its_commit() {
+    let shop = Shop::running("db");
+    shop.write("db/app.db");
+    shop.run("cd shop; git -c user.name=a -c user.email=a@b commit -qam wip");
+    shop.run("cd shop/db; seq 50 | xargs touch");
+    shop.stop();
+    shop.run("git -C shop reset -q --hard origin/HEAD");
+    assert!(shop.waits());
+}
+
+#[test]
+fn a_build_may_replace_its_directory() {
+    let shop = Shop::running("db");
+    for build in 0..2 {
+        shop.run(&format!("cd shop; rm -r db; mkdir db; {ROWS} >db/app-{build}.js"));
+        assert!(!shop.waits());
+        shop.start();
     }
 }
 
@@ -215,8 +248,12 @@ fn a_person_accepts_one_loss_and_a_restore_brings_data() {
         shop.write("app.db");
         shop.run("git -C shop reset -q --hard");
         let advice = shop.kept.loss(&shop.path).unwrap();
-        fs::write(advice.split_once("the empty file ").unwrap().1, "").unwrap();
-        shop.start();
+        let acceptance = advice.split_once("the empty file ").unwrap().1;
+        // The second one comes when nothing is lost.
+        for _ in 0..2 {
+            fs::write(acceptance, "").unwrap();
+            shop.start();
+        }
     }
 
     shop.run(&format!("{CLONE}; {ROWS} >shop/app.db"));
