@@ -25,7 +25,8 @@ impl Follow {
     pub fn parse(labels: &Labels) -> Result<Option<Self>> {
         let get = |name| labels.get(name).map(String::as_str);
         let Some(times) = get(FOLLOW) else {
-            let mut others = [FOLLOW_ZONE, FOLLOW_AGE, FOLLOW_MODE, labels::FOLLOW_SECRET].into_iter();
+            let mut others =
+                [FOLLOW_ZONE, FOLLOW_AGE, FOLLOW_MODE, labels::FOLLOW_SECRET].into_iter();
             let why = format!("needs the label {FOLLOW}, too, such as {FOLLOW}=@daily");
             let given = others.find(|name| get(name).is_some());
             return given.map_or(Ok(None), |name| Err(labels::refused(name, why)));

@@ -57,7 +57,11 @@ impl RegistryAuth {
         let (user, password) = str::from_utf8(content).ok()?.trim().split_once(':')?;
         let json = serde_json::json!({"username": user, "password": password});
         let login = Self::new(&URL_SAFE.encode(json.to_string()));
-        Some(login.or_for_image(image).or_for_repositories(&[image.to_owned()]))
+        Some(
+            login
+                .or_for_image(image)
+                .or_for_repositories(&[image.to_owned()]),
+        )
     }
 
     /// Length of the header's text.

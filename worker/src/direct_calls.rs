@@ -37,11 +37,16 @@ fn accepted(counters: &str) -> Option<u64> {
 fn open(sockets: &str) -> u64 {
     let rows = sockets.lines().filter_map(|line| {
         let mut columns = line.split_whitespace().skip(1);
-        let (own, peer) = (columns.next()?.split_once(':')?, columns.next()?.split_once(':')?);
+        let (own, peer) = (
+            columns.next()?.split_once(':')?,
+            columns.next()?.split_once(':')?,
+        );
         Some((columns.next()?, own.1, own.0 != peer.0))
     });
     let ports = BTreeSet::from_iter(rows.clone().filter(|it| it.0 == LISTEN).map(|it| it.1));
-    let calls = rows.filter(|(state, port, is_foreign)| *state == ESTABLISHED && *is_foreign && ports.contains(port));
+    let calls = rows.filter(|(state, port, is_foreign)| {
+        *state == ESTABLISHED && *is_foreign && ports.contains(port)
+    });
     calls.count() as u64
 }
 
@@ -58,7 +63,10 @@ mod tests {
    3: 0100007F:0050 0100007F:9C42 01
    4: 0300000A:9C43 0500000A:1538 01";
         assert_eq!(open(sockets), 1);
-        assert_eq!(accepted("Ip: A\nIp: 1\nTcp: ActiveOpens PassiveOpens\nTcp: 3 7\n"), Some(7));
+        assert_eq!(
+            accepted("Ip: A\nIp: 1\nTcp: ActiveOpens PassiveOpens\nTcp: 3 7\n"),
+            Some(7)
+        );
         assert!(Calls::of(std::process::id()).is_some());
     }
 }

@@ -63,9 +63,14 @@ pub(crate) struct Totals {
 impl Totals {
     fn load(self, elapsed: Nanos) -> Load {
         // Neither a health check nor an idle pool of connections is load.
-        let calls = if self.has_traffic { self.calls } else { Calls::default() };
+        let calls = if self.has_traffic {
+            self.calls
+        } else {
+            Calls::default()
+        };
         Load {
-            in_flight: rounded(self.served.busy.into(), elapsed).max(calls.open.try_into().unwrap_or(u32::MAX)),
+            in_flight: rounded(self.served.busy.into(), elapsed)
+                .max(calls.open.try_into().unwrap_or(u32::MAX)),
             // Not zero, or a service that only other containers use would be put to sleep.
             begun: (self.served.begun.max(calls.accepted)).max(self.has_traffic.into()),
             cpu: self.cpu,
@@ -190,8 +195,15 @@ impl Meter {
     fn pid_if_internal(&self, task: TaskId) -> Option<u32> {
         let template = self.board.get(task)?.template?;
         let labels = &template.annotations.labels;
-        let is_public = !template.endpoint.ports.is_empty() || has_routes(labels) || traefik::has_labels(labels);
-        self.board.controllers.of(task).ok().filter(|_| !is_public)?.pid()
+        let is_public = !template.endpoint.ports.is_empty()
+            || has_routes(labels)
+            || traefik::has_labels(labels);
+        self.board
+            .controllers
+            .of(task)
+            .ok()
+            .filter(|_| !is_public)?
+            .pid()
     }
 
     /// Measures the tasks of these services on this node, without the requests through the gateway.
@@ -214,10 +226,16 @@ impl Meter {
         let usages = usages.buffer_unordered(MAX_CALLS);
         let tasks = usages.take_until(tokio::time::sleep(MEASUREMENT_TIMEOUT));
         let tasks: BTreeMap<_, _> = tasks.filter_map(std::future::ready).collect().await;
-        let has_network = tasks.iter().filter(|(_, (_, usage))| usage.traffic.is_some());
-        let pids = Vec::from_iter(has_network.filter_map(|(task, _)| Some((*task, self.pid_if_internal(*task)?))));
+        let has_network = tasks
+            .iter()
+            .filter(|(_, (_, usage))| usage.traffic.is_some());
+        let pids = Vec::from_iter(
+            has_network.filter_map(|(task, _)| Some((*task, self.pid_if_internal(*task)?))),
+        );
         let calls = tokio::task::spawn_blocking(move || {
-            let read = pids.into_iter().filter_map(|(task, pid)| Some((task, Calls::of(pid)?)));
+            let read = pids
+                .into_iter()
+                .filter_map(|(task, pid)| Some((task, Calls::of(pid)?)));
             read.collect()
         });
         Sample {

@@ -122,7 +122,7 @@ pub(super) async fn survey<'a>(
         conflicts,
         settled,
     } = &mut survey;
-    for path in paths.iter().filter(|it| exists(&it.local)) {
+    for path in (paths.iter()).filter(|it| exists(&it.local) || it.followed.is_some()) {
         let (field, name, volume) = (&path.field, &path.name, &path.volume);
         let lines = plan.data.iter().filter(|it| it.name == *volume);
         let Some(line) = lines.min_by_key(|it| it.fate == Fate::Left) else {
@@ -156,6 +156,10 @@ pub(super) async fn survey<'a>(
         }
         let contents = match contents::of(&path.local) {
             Ok(contents) => contents,
+            Err(_) if !exists(&path.local) => {
+                nodes.clear();
+                Contents::default()
+            }
             Err(why) if nodes.is_empty() => {
                 warnings.push(format!(
                     "{field}: {name} cannot be compared with volume {volume}: {why}"
@@ -173,7 +177,17 @@ pub(super) async fn survey<'a>(
             let is_as_filled = digest.is_some_and(|it| it.is_empty() || it == contents.digest);
             let copy = Copy::of(path, &node)?;
             let merge = match &copy {
-                Some(copy) => copy.compare(session).await.ok(),
+                Some(copy) => match copy.compare(session).await {
+                    // A node of version 0.4.0 has no such call.
+                    Err(error) if error.is_not_found() => None,
+                    Err(error) => {
+                        warnings.push(format!(
+                            "{field}: {name} cannot be compared with volume {volume}: {error}"
+                        ));
+                        continue;
+                    }
+                    Ok(merge) => Some(merge),
+                },
                 None => None,
             };
             match copy.zip(merge) {

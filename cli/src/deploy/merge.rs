@@ -64,6 +64,7 @@ impl<'a> Copy<'a> {
             field,
             name,
             volume,
+            local,
             ..
         } = self.path;
         let names = |all: &[String]| {
@@ -71,7 +72,18 @@ impl<'a> Copy<'a> {
             let named = all.iter().take(MOST_NAMES).cloned();
             Vec::from_iter(named.chain(more.map(|it| format!("{it} more")))).join(", ")
         };
+        let mut ignored = merge.removed.clone();
+        ignored.retain(|it| {
+            local
+                .join(it)
+                .symlink_metadata()
+                .is_ok_and(|it| !it.is_dir())
+        });
         let why = match () {
+            () if !ignored.is_empty() => format!(
+                "{name} has files that Git ignores now, and that volume {volume} would lose: {}",
+                names(&ignored)
+            ),
             () if merge.conflicts.is_empty() && !merge.is_doubtful => return None,
             () if merge.conflicts.is_empty() => format!(
                 "{name} lacks files that were not in Git, and that volume {volume} would lose: {}",

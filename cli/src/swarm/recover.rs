@@ -97,8 +97,8 @@ async fn services(session: &Session) -> Result<(), Error> {
     loop {
         let list = alert::problems(session).await?.problems;
         // A job's failure is older than the restore, and is only shown.
-        let (own, others): (Vec<_>, Vec<_>) =
-            (list.iter()).partition(|it| it.object == "service" && it.kind != Kind::JobFailed.as_str());
+        let (own, others): (Vec<_>, Vec<_>) = (list.iter())
+            .partition(|it| it.object == "service" && it.kind != Kind::JobFailed.as_str());
         let starting = own.iter().filter(|it| it.kind == Kind::Starting.as_str());
         let starting: Vec<&str> = starting.map(|it| it.name.as_str()).collect();
         if own.is_empty() || (starting.is_empty() && busy.elapsed() > PATIENCE) {

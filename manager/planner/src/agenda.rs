@@ -63,15 +63,20 @@ impl Agenda {
         let Some(fetches) = &mut self.fetches else {
             return;
         };
-        for asker in rows
-            .into_iter()
-            .flat_map(|(key, it)| fetches.report(&(node, key), it))
-        {
-            match asker {
-                Asker::Update(service) => {
-                    self.dirty.slots.entry(service).or_default();
+        let answers = rows.into_iter();
+        for news in answers.filter_map(|(key, it)| fetches.report(&(node, key), it)) {
+            for asker in news.askers {
+                match asker {
+                    Asker::Update(service) if news.is_of_failure => {
+                        self.dirty.services.insert(service);
+                    }
+                    Asker::Update(service) => {
+                        self.dirty.slots.entry(service).or_default();
+                    }
+                    Asker::Release(stack) if news.is_end => self.stacks.wake_now(stack),
+                    // It looks at the progress once a second.
+                    Asker::Release(_) => {}
                 }
-                Asker::Release(stack) => self.stacks.wake_now(stack),
             }
         }
     }

@@ -34,6 +34,14 @@ struct Row {
     progress: FetchProgress,
 }
 
+/// A changed answer.
+pub(crate) struct News {
+    pub askers: BTreeSet<Asker>,
+    pub is_end: bool,
+    /// A failure has begun or ended, which changes the order of an update's slots.
+    pub is_of_failure: bool,
+}
+
 /// The answers so far. A clone shares the memory of the original.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fetched(OrdMap<Place, Row>);
@@ -105,18 +113,20 @@ impl Fetches {
         }
     }
 
-    /// Stores an answer, unless nobody asks for it. Returns those for whom it is news.
-    pub fn report(&mut self, place: &Place, mut progress: FetchProgress) -> BTreeSet<Asker> {
+    /// Stores an answer, unless nobody asks for it or it is no news.
+    pub fn report(&mut self, place: &Place, mut progress: FetchProgress) -> Option<News> {
         if let FetchProgress::Failed(why) = &mut progress {
             *why = cut(why);
         }
-        match self.fetched.0.get_mut(place) {
-            Some(row) if row.progress != progress => {
-                row.progress = progress;
-                row.askers.clone()
-            }
-            _ => BTreeSet::new(),
-        }
+        let row = (self.fetched.0.get_mut(place)).filter(|it| it.progress != progress)?;
+        let has_failed = |it: &FetchProgress| matches!(it, FetchProgress::Failed(_));
+        let news = News {
+            askers: row.askers.clone(),
+            is_end: !matches!(progress, FetchProgress::Fetching { .. }),
+            is_of_failure: has_failed(&row.progress) || has_failed(&progress),
+        };
+        row.progress = progress;
+        Some(news)
     }
 
     /// Takes the nodes whose rows have changed, each with all of its rows.

@@ -7,10 +7,10 @@
 //! Invariants: the tag never changes. A digest is released once, in the write that records it. A claimed volume
 //! has a new backup first, unless its backups are turned off.
 
-use crate::store::places;
 use crate::control::check_tag;
 use crate::plan::standing::{Standing, standing};
 use crate::refusal::description;
+use crate::store::places;
 use crate::volumes::Mounted;
 use crate::{Mint, Store, backups, release};
 use std::collections::BTreeMap;
@@ -19,13 +19,13 @@ use wsw_api::access::stack_of;
 use wsw_api::control::{Rollback, Write};
 use wsw_api::follow::{Follow, Followed, Phase, USER};
 use wsw_api::id::ServiceId;
+use wsw_api::labels::FOLLOW_SECRET;
 use wsw_api::labels::{BACKUP, BACKUP_TO};
 use wsw_api::object::{Service, UpdateState, UpdateStatus};
 use wsw_api::outside::Outside;
+use wsw_api::payload::PayloadKind;
 use wsw_api::reference::name_and_digest;
 use wsw_api::registry::{AuthFrom, RegistryAuth};
-use wsw_api::labels::FOLLOW_SECRET;
-use wsw_api::payload::PayloadKind;
 use wsw_api::release::{DEFAULT_TIMEOUT, Part, Release, State, Step};
 use wsw_api::service_labels::is_stopped;
 use wsw_api::spec::ServiceSpec;
@@ -206,7 +206,11 @@ fn login_in_secret(view: &Store, service: &Service) -> Option<RegistryAuth> {
     let name = places::secret_name(view, &service.spec, labels.get(FOLLOW_SECRET)?);
     let secret = view.payload_by_name(PayloadKind::Secret, &name)?;
     let is_own = stack_of(&secret.spec.annotations.labels) == stack_of(labels);
-    RegistryAuth::of_secret(secret.spec.data.reveal(), &service.spec.task.container.image).filter(|_| is_own)
+    RegistryAuth::of_secret(
+        secret.spec.data.reveal(),
+        &service.spec.task.container.image,
+    )
+    .filter(|_| is_own)
 }
 
 /// Gives an update the login with which its image was found.

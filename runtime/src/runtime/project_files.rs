@@ -29,6 +29,7 @@ impl Runtime {
             all.push(ProjectFiles {
                 volume: volume.to_owned(),
                 service: request.service_name.clone(),
+                restarts: request.spec.force_update,
                 image: image.digest,
                 layer,
                 is_tracked,

@@ -4,16 +4,15 @@
 //! does under Compose, because a task may have mounted one by itself. An interrupted change is completed by the next.
 
 use super::{Volumes, disk};
-use parking_lot::Mutex;
 use rustix::fs::{AtFlags, FileType, Gid, Uid};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::{MetadataExt, fchown};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
-use wsw_api::volume::project::{IN_IMAGE, MAX_FOLLOWED_FILES, Merge, Version};
+use wsw_api::volume::project::{IN_IMAGE, MAX_FOLLOWED_BYTES, MAX_FOLLOWED_FILES, Merge, Version};
 use wsw_archive::listed::{self, Listed};
 use wsw_archive::{Root, files, untrusted};
 
@@ -24,9 +23,7 @@ const MAX_RECORD_BYTES: u64 = 128 << 20;
 const MAX_EARLIER: usize = 32;
 /// Stands for a directory, a device, or whatever lies behind a link.
 const SOMETHING_ELSE: &str = "other";
-
-/// Changes are rare and short, so all volumes take turns.
-static TURN: Mutex<()> = Mutex::new(());
+const EXECUTE: u32 = 0o111;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -34,8 +31,11 @@ struct Record {
     base: Option<Version>,
     /// Files of a change that has not ended.
     unfinished: BTreeSet<String>,
-    /// The image that each service has last started with. A service that restarts takes no files back.
-    applied: BTreeMap<String, String>,
+    /// The image that each service has last started with, and its count of forced restarts. Other restarts take no
+    /// files back.
+    applied: BTreeMap<String, (String, u64)>,
+    /// The files that the last image could execute. Modes are no part of a digest, since many tasks change them.
+    programs: Option<BTreeSet<String>>,
     earlier: Vec<String>,
 }
 
@@ -44,6 +44,7 @@ struct Record {
 pub(crate) struct ProjectFiles {
     pub volume: String,
     pub service: String,
+    pub restarts: u64,
     pub image: String,
     /// The image's only layer, unpacked.
     pub layer: PathBuf,
@@ -56,6 +57,7 @@ struct Follower {
     root: Root,
     file: PathBuf,
     record: Record,
+    _lock: File,
 }
 
 impl Follower {
@@ -67,6 +69,8 @@ impl Follower {
             volumes.checked_data(name)?,
             volumes.directory.join(name).join(RECORD),
         );
+        let lock = File::open(volumes.directory.join(name))?;
+        lock.lock()?;
         let mut record: Record = match files::read_bounded(&file, MAX_RECORD_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Record::default(),
             text => serde_json::from_slice(&text?)?,
@@ -80,6 +84,7 @@ impl Follower {
             root,
             file,
             record,
+            _lock: lock,
         })
     }
 
@@ -96,7 +101,9 @@ impl Follower {
             node => node?,
         };
         Ok(Some(match node.kind() {
-            FileType::RegularFile => listed::digest_of_file(node.read()?)?,
+            FileType::RegularFile => {
+                listed::digest_of_file(io::Read::take(node.read()?, MAX_FOLLOWED_BYTES + 1))?
+            }
             FileType::Symlink => listed::digest_of_link(node.link_target()?.as_bytes()),
             _ => SOMETHING_ELSE.into(),
         }))
@@ -112,7 +119,50 @@ impl Follower {
                     .extend(self.digest(name)?.map(|it| (name.clone(), it)));
             }
         }
-        Merge::of(base.as_ref(), new, |name| self.digest(name))
+        let mut merge = Merge::of(base.as_ref(), new, |name| self.digest(name))?;
+
+        let Merge {
+            written,
+            removed,
+            conflicts,
+            ..
+        } = &mut merge;
+        let is_free =
+            |name: &mut String| new.files.contains_key(name) && self.is_freed(name, removed);
+        written.extend(conflicts.extract_if(.., is_free));
+        written.sort();
+        Ok(merge)
+    }
+
+    /// True if only removed files are in the way of a name: a file becomes a directory, or the reverse.
+    fn is_freed(&self, name: &str, removed: &[String]) -> bool {
+        let goes = |name: &str| removed.binary_search_by(|it| it.as_str().cmp(name)).is_ok();
+        let names = self.root.find_link(name).and_then(|it| it.names());
+        let is_emptied = names.is_ok_and(|all| {
+            !all.is_empty()
+                && (all.iter()).all(|it| goes(&format!("{name}/{}", it.to_string_lossy())))
+        });
+        is_emptied || directories_of(name).any(goes)
+    }
+
+    /// Passes on that the project has made a file executable, or the reverse.
+    fn follow_modes(&mut self, sources: &[Listed]) -> io::Result<()> {
+        let mut programs = BTreeSet::new();
+        for source in sources.iter().filter(|it| !it.is_link) {
+            let bits = source.path.metadata()?.mode() & EXECUTE;
+            programs.extend((bits != 0).then(|| source.name.clone()));
+            let was_program = (self.record.programs.as_ref()).map(|it| it.contains(&source.name));
+            if was_program == Some(bits == 0)
+                && let Ok(node) = self.root.find_link(&source.name)
+                && node.kind() == FileType::RegularFile
+            {
+                let file = node.read()?;
+                let mode = file.metadata()?.mode() & !EXECUTE | bits;
+                file.set_permissions(fs::Permissions::from_mode(mode))?;
+            }
+        }
+        self.record.programs = Some(programs);
+        Ok(())
     }
 
     fn finish(&mut self, new: Version) -> io::Result<()> {
@@ -124,19 +174,15 @@ impl Follower {
     fn remove(&self, name: &str) -> io::Result<()> {
         self.root.child(name.as_bytes())?.remove_file()?;
         // Only the empty ones go.
-        let _ = (name.rmatch_indices('/')).try_for_each(|(end, _)| {
-            let directory = name.get(..end).unwrap_or_default();
-            self.root.child(directory.as_bytes())?.remove_directory()
-        });
+        let _ = directories_of(name)
+            .rev()
+            .try_for_each(|directory| self.root.child(directory.as_bytes())?.remove_directory());
         Ok(())
     }
 
     fn write(&self, source: &Listed, top: &Path) -> io::Result<()> {
         let name = source.name.as_str();
-        for directory in name
-            .match_indices('/')
-            .filter_map(|(end, _)| name.get(..end))
-        {
+        for directory in directories_of(name) {
             if let Some(new) = self.root.create_directory(directory.as_bytes(), 0o700)? {
                 take_owner_and_mode(&new.into(), &top.join(directory))?;
             }
@@ -180,6 +226,11 @@ impl Follower {
     }
 }
 
+/// Returns the directories on the way to a file, from the top.
+fn directories_of(name: &str) -> impl DoubleEndedIterator<Item = &str> {
+    (name.match_indices('/')).filter_map(|(end, _)| name.get(..end))
+}
+
 fn take_owner_and_mode(file: &File, source: &Path) -> io::Result<()> {
     let status = fs::symlink_metadata(source)?;
     fchown(file, Some(status.uid()), Some(status.gid()))?;
@@ -195,7 +246,6 @@ impl Volumes {
         new: Version,
         accepts: bool,
     ) -> io::Result<Merge> {
-        let _turn = TURN.lock();
         let mut follower = Follower::open(self, name)?;
         match accepts {
             true => follower.finish(new).map(|()| Merge::default()),
@@ -205,12 +255,10 @@ impl Volumes {
 
     /// Gives a volume the files of the version that a task is about to start with.
     pub(crate) fn follow_project(&self, wanted: &ProjectFiles) -> io::Result<()> {
-        let _turn = TURN.lock();
         let mut follower = Follower::open(self, &wanted.volume)?;
         let record = &follower.record;
-        if record.applied.get(&wanted.service) == Some(&wanted.image)
-            && record.unfinished.is_empty()
-        {
+        let start = (wanted.image.clone(), wanted.restarts);
+        if record.applied.get(&wanted.service) == Some(&start) && record.unfinished.is_empty() {
             return Ok(());
         }
 
@@ -225,12 +273,18 @@ impl Volumes {
         };
 
         // A volume that has moved has this version. A rollback leaves what the tasks of the failed one have changed.
-        let merge = follower.merge(&new)?;
-        let is_lenient = merge.lacks_base || record.earlier.contains(&wanted.image);
+        let mut merge = follower.merge(&new)?;
+        let is_rollback = record.earlier.contains(&wanted.image);
+        let is_lenient = merge.lacks_base || is_rollback;
         if let Some(name) = merge.conflicts.first().filter(|_| !is_lenient) {
             return Err(io::Error::other(format!(
                 "both the project and a task have changed {name}"
             )));
+        }
+
+        // The client could not ask this node, or it would have stopped the release.
+        if merge.is_doubtful && !is_rollback {
+            merge.removed.clear();
         }
 
         let changed = merge.written.iter().chain(&merge.removed);
@@ -248,10 +302,12 @@ impl Volumes {
             rustix::fs::syncfs(File::open(&follower.data)?)?;
         }
 
+        follower.follow_modes(&sources)?;
+
         let Record {
             applied, earlier, ..
         } = &mut follower.record;
-        applied.insert(wanted.service.clone(), wanted.image.clone());
+        applied.insert(wanted.service.clone(), start);
         earlier.retain(|it| *it != wanted.image);
         earlier.push(wanted.image.clone());
         earlier.drain(..earlier.len().saturating_sub(MAX_EARLIER));
@@ -289,9 +345,10 @@ mod tests {
             self.1.follow_project(&ProjectFiles {
                 volume: "conf".into(),
                 service: service.into(),
+                restarts: 0,
                 image: image.into(),
                 layer,
-                is_tracked: true,
+                is_tracked: !image.starts_with("local"),
             })
         }
 
@@ -329,6 +386,30 @@ mod tests {
         assert!(refusal.to_string().ends_with("changed a"), "{refusal}");
         shop.start("web", "1", &[]).unwrap();
         assert_eq!(shop.show(), "a=own old/b=1 rows=own");
+    }
+
+    #[test]
+    fn files_change_their_kind_and_mode() {
+        let shop = Shop::new();
+        shop.start("web", "1", &["a", "b/c", "run"]).unwrap();
+        let script = shop.0.path().join("2").join(IN_IMAGE).join("run");
+        fs::create_dir_all(script.parent().unwrap()).unwrap();
+        fs::write(&script, "").unwrap();
+        fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
+        let bits = || shop.path("run").metadata().unwrap().mode() & EXECUTE;
+
+        shop.start("web", "2", &["a/d", "b", "run"]).unwrap();
+        assert_eq!((&*shop.show(), bits()), ("a/d=2 b=2 run=2", EXECUTE));
+        shop.start("web", "1", &[]).unwrap();
+        assert_eq!((&*shop.show(), bits()), ("a=1 b/c=1 run=1", 0));
+    }
+
+    #[test]
+    fn another_checkout_removes_no_files_that_were_not_in_git() {
+        let shop = Shop::new();
+        shop.start("web", "local", &["photo"]).unwrap();
+        shop.start("web", "2", &[".keep"]).unwrap();
+        assert_eq!(shop.show(), ".keep=2 photo=local");
     }
 
     #[test]

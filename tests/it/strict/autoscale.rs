@@ -164,7 +164,8 @@ fn calls_of_other_containers_are_load() {
     let node = node_with_image();
     node.line("network create -d overlay inner").ok();
     let create = |name: &str, flags: &str, script: &str| {
-        let create = format!("service create -d --name {name} --network inner {flags} eon01/infinite sh -c");
+        let create =
+            format!("service create -d --name {name} --network inner {flags} eon01/infinite sh -c");
         node.line_with(&create, &[&[script]]).ok();
     };
     for (name, target) in [("short", "rate=1"), ("long", "inflight=1")] {
@@ -174,7 +175,11 @@ fn calls_of_other_containers_are_load() {
     }
     let talk = "while echo; do usleep 50000; done | busybox nc long 80";
     let call = "while :; do echo | busybox nc short 80; usleep 100000; done";
-    create("caller", "", &format!("for n in 1 2 3; do (while :; do {talk}; done) & done; {call}"));
+    create(
+        "caller",
+        "",
+        &format!("for n in 1 2 3; do (while :; do {talk}; done) & done; {call}"),
+    );
     node.wait_running("short", 2);
     node.wait_running("long", 2);
 }

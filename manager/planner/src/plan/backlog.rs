@@ -10,12 +10,21 @@ use std::sync::Arc;
 use wsw_api::id::NodeId;
 use wsw_api::time::Time;
 
+/// Order in which outdated slots are replaced.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Turn {
+    /// Replacing it costs no capacity.
+    Idle,
+    Serving,
+    /// Its node cannot fetch the image, and the update goes on all the same.
+    Stuck,
+}
+
 /// See the module's documentation. A clone shares the memory of the original.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Backlog {
-    /// Slots that differ from the spec, by whether they serve. Those that do not come first:
-    /// replacing them costs no capacity.
-    pub(super) outdated: OrdSet<(bool, u32)>,
+    /// Slots that differ from the spec.
+    pub(super) outdated: OrdSet<(Turn, u32)>,
     /// Slots that use the budget, with the end of their delay once it has begun.
     pub(super) busy: OrdMap<u32, Option<Time>>,
     /// Slots for which the last plan had steps.
@@ -33,8 +42,8 @@ impl Backlog {
 
     pub(super) fn remove(&mut self, slot: u32) {
         self.busy.remove(&slot);
-        for serves in [false, true] {
-            self.outdated.remove(&(serves, slot));
+        for turn in [Turn::Idle, Turn::Serving, Turn::Stuck] {
+            self.outdated.remove(&(turn, slot));
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tests of what an old task outlasts: the download of its successor, the judgement of the first new task, a drain,
 //! and a version that fails on a node which was offline.
 
-use super::claim_tests::wanted;
+use super::claim_tests::{wanted, with_volume};
 use super::update_tests::{new_tasks, running, service, status};
 use crate::fixture::{World, node_id};
 use crate::{Agenda, plan::behind};
@@ -222,4 +222,44 @@ fn version_that_fails_on_a_returning_node_is_rolled_back_there() {
         assert_eq!(running(&world, id), (2, 0));
         assert!(lag(&world).pending.is_empty());
     }
+}
+
+#[test]
+fn late_node_that_cannot_fetch_holds_up_no_other() {
+    let (mut world, id) = started(2, UpdateOrder::StopFirst, &[(OFFLINE, "keep")]);
+    for state in [NodeState::Down, NodeState::Ready] {
+        world.node_status(1, state);
+        world.node_status(2, state);
+        update_image(&mut world, id);
+        pass(&mut world, 60);
+    }
+    answer(&mut world, 1, FetchProgress::Failed("disk full".into()));
+    answer(&mut world, 2, FetchProgress::Ready);
+    pass(&mut world, 60);
+    assert_eq!(running(&world, id), (1, 1));
+
+    answer(&mut world, 1, FetchProgress::Ready);
+    pass(&mut world, 60);
+    assert_eq!(running(&world, id), (2, 0));
+}
+
+#[test]
+fn database_of_a_project_on_a_silent_home_is_pending() {
+    let mut world = World::latest(2);
+    let mut spec = with_volume("db", 1, "data");
+    (spec.annotations.labels).insert(COMPOSE.into(), "true".into());
+    let id = world.create(spec);
+    world.settle();
+    let lag = |world: &World| behind(&world.store, world.store.service(&id).unwrap());
+
+    world.node_status(1, NodeState::Down);
+    update_image(&mut world, id);
+    pass(&mut world, 60);
+    assert_eq!(status(&world, id).state, UpdateState::Completed);
+    assert_eq!(lag(&world).pending, [node_id(1)].into());
+
+    world.node_status(1, NodeState::Ready);
+    pass(&mut world, 60);
+    assert_eq!(running(&world, id), (1, 0));
+    assert!(lag(&world).pending.is_empty());
 }

@@ -5,7 +5,7 @@
 
 use super::nodes::takes_tasks;
 use super::restart::Cause;
-use super::update::early_stage;
+use super::update::{early_stage, waits_for_its_node};
 use super::{after, cron, is_current, job};
 use crate::Store;
 use crate::constraint::Constraint;
@@ -57,8 +57,10 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
         state,
         Some(UpdateState::Paused | UpdateState::RollbackPaused)
     );
+    // Only some slots have gone back, and the release shows that by its reach.
+    let is_turned_back = is_paused && service.way_back().is_some();
     let mut failed = failures(view, service, written).filter(|task| is_new(task));
-    if is_paused || failed.any(|task| is_final(service, task)) {
+    if (is_paused && !is_turned_back) || failed.any(|task| is_final(service, task)) {
         let (task, why) = last_failure(view, service, written);
         return Standing::Failed(task, why);
     }
@@ -69,9 +71,10 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
     let is_reached = |task: &&Task| task.node.is_none_or(|node| !view.is_down(&node));
     let wanted = || tasks().filter(|task| task.is_runnable()).filter(is_reached);
     let is_up = |task: &&Task| match task.status.state {
-        _ if task.is_runnable() && view.is_kept_offline(task) => true,
+        _ if task.is_runnable() && waits_for_its_node(view, service, task) => true,
         TaskState::Running => {
-            !spec.mode.is_job() && task.is_runnable() && is_new(task) && is_reached(task)
+            let is_wanted = is_new(task) || is_turned_back;
+            !spec.mode.is_job() && task.is_runnable() && is_wanted && is_reached(task)
         }
         TaskState::Complete => {
             task.desired != DesiredState::Remove && is_new(task) && may_end(service)

@@ -12,7 +12,7 @@ use wsw_api::feature::Feature;
 use wsw_api::fetch::{FetchProgress, Fetching};
 use wsw_api::id::NodeId;
 use wsw_api::release::{Failure, Part, Release, State, Step};
-use wsw_api::service_labels::is_stopped;
+use wsw_api::service_labels::{fetches_late, is_stopped};
 use wsw_api::spec::ServiceSpec;
 use wsw_api::stages::Stages;
 use wsw_api::time::{Nanos, SECOND, Time};
@@ -27,15 +27,19 @@ enum Outcome {
     Failed(Failure),
 }
 
-/// Returns the nodes that are to have the images of a service before the release begins.
-fn nodes(view: &Store, head: &Release, spec: &ServiceSpec) -> BTreeSet<NodeId> {
+fn has_new_images(view: &Store, spec: &ServiceSpec) -> bool {
     let current = view.service_by_name(&spec.annotations.name);
     let images = |spec: &ServiceSpec| host_labels::images(&spec.task.container);
-    if is_stopped(&spec.annotations.labels)
-        || current.is_some_and(|it| images(&it.spec) == images(spec))
-    {
+    !is_stopped(&spec.annotations.labels)
+        && current.is_none_or(|it| images(&it.spec) != images(spec))
+}
+
+/// Returns the nodes that are to have the images of a service before the release begins.
+fn nodes(view: &Store, head: &Release, spec: &ServiceSpec) -> BTreeSet<NodeId> {
+    if !has_new_images(view, spec) {
         return BTreeSet::new();
     }
+    let current = view.service_by_name(&spec.annotations.name);
     let suitable = suitable_nodes(view, spec);
     let is_asked = |node: &NodeId| {
         suitable.contains_key(node) && !view.is_down(node) && fetches::can_be_asked(view, node)
@@ -102,7 +106,9 @@ fn ask(view: &Store, release: &StoredRelease, fetched: &Fetched, due: &mut Due) 
 }
 
 fn show(head: &Release, fetching: BTreeMap<String, Fetching>, now: Time, due: &mut Due) {
-    due.is_busy = true;
+    // Each look costs services times nodes, so it waits for the end of a fetch, a change of a node, or this time.
+    due.is_busy = false;
+    due.has_come(now.after(PROGRESS_INTERVAL), now);
     if fetching != head.fetching && due.has_come(head.since.after(PROGRESS_INTERVAL), now) {
         let head = changed(head, head.state, None, now);
         due.actions
@@ -139,6 +145,27 @@ pub(super) fn holds(
     true
 }
 
+/// Says why a service lacks its images although all nodes that were asked have them.
+fn left_out(view: &Store, head: &Release, part: &Part) -> Option<Failure> {
+    let is_wanted =
+        |spec: &&ServiceSpec| has_new_images(view, spec) && !fetches_late(&spec.annotations.labels);
+    let spec = part.spec.as_deref().filter(is_wanted)?;
+    let current = view.service_by_name(&part.name);
+    let tasks = current.iter().flat_map(|it| view.tasks_of_service(&it.id));
+    let mut places = tasks.filter(|it| it.is_runnable()).filter_map(|it| it.node);
+
+    let why = match places.find(|it| view.is_down(it) || !fetches::can_be_asked(view, it)) {
+        Some(node) => format!("{} is down or not upgraded", node_name(view, &node)),
+        None if nodes(view, head, spec).is_empty() => "no node can run it now".to_owned(),
+        None => return None,
+    };
+    Some(failure(
+        part,
+        None,
+        format!("its image is not fetched: {why}"),
+    ))
+}
+
 /// Fetches the images of a release that never begins.
 pub(super) fn prepare(
     view: &Store,
@@ -149,7 +176,9 @@ pub(super) fn prepare(
 ) {
     let failure = match ask(view, release, fetched, due) {
         Outcome::Fetching(fetching) => return show(&release.head, fetching, now, due),
-        Outcome::Ready => None,
+        Outcome::Ready => {
+            (release.parts.values()).find_map(|part| left_out(view, &release.head, part))
+        }
         Outcome::Failed(why) => Some(why),
     };
     due.actions.push(Action::Put(Box::new(Release {

@@ -1,6 +1,6 @@
 //! Tests of the first and the last step of a release.
 
-use super::tests::{begin, deployed, finish, service};
+use super::tests::{after, begin, broken, deployed, finish, service};
 use crate::Agenda;
 use crate::fixture::World;
 use wsw_api::fetch::FetchProgress;
@@ -69,4 +69,25 @@ fn release_is_not_complete_if_a_route_was_changed_meanwhile() {
         (spec.annotations.labels).insert(wsw_api::labels::HTTP_ROUTE.into(), "db.test".into());
     });
     assert_eq!(finish(&mut world, true), State::Paused);
+}
+
+#[test]
+fn rollback_starts_a_service_again_whose_files_another_one_has_changed() {
+    let project = |files: &str| {
+        let mut all = vec![service("db", &[]), after(service("web", &[]), "db")];
+        for spec in &mut all {
+            let label = format!("{}app_conf", wsw_api::labels::PROJECT_FILES);
+            spec.task.container.labels.insert(label, files.into());
+        }
+        all
+    };
+    let mut world = deployed(project("one"));
+    let mut next = project("two");
+    next[0] = broken(next[0].clone());
+    begin(&mut world, next).unwrap();
+    assert_eq!(finish(&mut world, false), State::RolledBack);
+
+    let web = &world.store.service_by_name("app_web").unwrap().spec.task;
+    assert_eq!(web.force_update, 1);
+    assert_eq!(web.container, project("one")[1].task.container);
 }

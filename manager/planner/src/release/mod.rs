@@ -15,6 +15,7 @@ mod difference;
 mod fetch;
 #[cfg(test)]
 mod fetch_tests;
+mod files;
 mod history;
 mod preview;
 mod reach;
@@ -124,7 +125,10 @@ fn failure(part: &Part, task: Option<wsw_api::TaskId>, mut message: String) -> F
 /// Returns the spec that a rollback gives a service; none if it removes the service.
 fn restored(part: &Part) -> Option<Arc<ServiceSpec>> {
     let before = part.before.as_ref()?;
-    Some((part.spec.as_ref()).map_or_else(|| before.clone(), |new| kept::for_rollback(before, new)))
+    let mut spec =
+        (part.spec.as_ref()).map_or_else(|| before.clone(), |new| kept::for_rollback(before, new));
+    files::restart(part, &mut spec);
+    Some(spec)
 }
 
 /// Judges a service; none before the release has written it.
@@ -308,11 +312,15 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         }
         return;
     }
+    let bystanders = files::bystanders(parts.values());
+    let has_to_go_back = |part: &Part| {
+        matches!(part.step, Step::Applied(_) | Step::Cleared) || bystanders.contains(&*part.name)
+    };
     let mut pending = BTreeMap::new();
     let (mut is_settled, mut stuck) = (true, None);
     for part in parts.values() {
         let is_back = match part.step {
-            Step::Applied(_) | Step::Cleared => false,
+            _ if has_to_go_back(part) => false,
             _ => match verdict(view, head, part, now, due) {
                 Some(Verdict::Coming(_)) => false,
                 Some(Verdict::Failed(why) | Verdict::Taken(why)) => {
@@ -348,10 +356,7 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         .waits()
         .map(|(taker, giver, _)| (taker, giver.name.as_str())))
     .unzip();
-    for part in parts
-        .values()
-        .filter(|part| matches!(part.step, Step::Applied(_) | Step::Cleared))
-    {
+    for part in parts.values().filter(|part| has_to_go_back(part)) {
         let name = part.name.as_str();
         let has_logs = name == cause.service && cause.task.is_some() && part.before.is_none();
         let keeps_logs = has_logs && !due.has_come(head.since.after(LOG_GRACE_PERIOD), now);

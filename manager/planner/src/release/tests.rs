@@ -30,7 +30,7 @@ pub(super) fn service(name: &str, sources: &[&str]) -> ServiceSpec {
     spec
 }
 
-fn after(mut spec: ServiceSpec, other: &str) -> ServiceSpec {
+pub(super) fn after(mut spec: ServiceSpec, other: &str) -> ServiceSpec {
     spec.annotations
         .labels
         .insert(AFTER.into(), format!("{other}:healthy"));

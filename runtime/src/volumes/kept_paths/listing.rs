@@ -115,7 +115,11 @@ impl Listing {
             };
             let origin = match old {
                 // A commit of a database does not make it a seed.
-                Some(old) if old.origin == Origin::Task && old.sample == sample && sample.is_binary => Origin::Task,
+                Some(old)
+                    if old.origin == Origin::Task && old.sample == sample && sample.is_binary =>
+                {
+                    Origin::Task
+                }
                 _ if is_of_git => Origin::Git,
                 Some(old) if old.origin == Origin::Task || old.sample == sample => old.origin,
                 _ if by_tasks && !stamp.is_copy() => Origin::Task,
@@ -187,7 +191,9 @@ impl Listing {
             (Origin::Git, _) => false,
             (Origin::Task, None) => true,
             // A build or a release drops files too, but brings others.
-            (Origin::Found, None) => is_seed(now) || sum(now.scan().files.values()) < self.bytes / 2,
+            (Origin::Found, None) => {
+                is_seed(now) || sum(now.scan().files.values()) < self.bytes / 2
+            }
             (Origin::Task, Some(stamp)) => !file.is_in(now, name, &stamp),
             (Origin::Found, Some(stamp)) => {
                 now.is_checked_out(&stamp)
@@ -223,13 +229,18 @@ impl Listing {
             };
             is_foreign && !file.is_in(now, name, &stamp)
         };
-        self.files.iter().find(is_overwritten).map(|it| it.0.as_str())
+        self.files
+            .iter()
+            .find(is_overwritten)
+            .map(|it| it.0.as_str())
     }
 
     /// Returns one of the files of a directory that has lost nearly all of its data, as after `git clean`.
     pub fn cleaned(&self, now: &Tree, by_tasks: bool) -> Option<&str> {
         let is_lost = |(name, file): &(&String, &File)| {
-            file.origin != Origin::Git && (file.is_lasting || !by_tasks) && now.stamp(name).is_none()
+            file.origin != Origin::Git
+                && (file.is_lasting || !by_tasks)
+                && now.stamp(name).is_none()
         };
         let lost = Vec::from_iter(self.files.iter().filter(is_lost));
         let (name, _) = lost.iter().max_by_key(|it| it.1.stamp.bytes)?;

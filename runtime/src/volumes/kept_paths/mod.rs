@@ -317,7 +317,11 @@ impl KeptPaths {
         let last = earlier.map(|it| it.listing.clone()).unwrap_or_default();
         let new = Kept {
             is_open: true,
-            ..Kept::new(writer, path, self.list(path, &last, by_tasks, true).at_start())
+            ..Kept::new(
+                writer,
+                path,
+                self.list(path, &last, by_tasks, true).at_start(),
+            )
         };
         if new.identity != checked {
             return Err(Error::Waiting(format!(

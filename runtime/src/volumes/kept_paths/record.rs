@@ -11,7 +11,13 @@ use wsw_api::ServiceId;
 /// Directory in a path that waits for its files from a backup, and that cannot be replaced as a whole.
 pub(crate) const RESTORING: &str = ".wsw-restoring";
 /// Files by which the directory of a project is known.
-const OF_PROJECTS: [&str; 5] = [".git", "compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
+const OF_PROJECTS: [&str; 5] = [
+    ".git",
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
 
 /// A service that writes to paths.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,7 +134,10 @@ impl Kept {
             (self.path.parent()).is_some_and(|it| differs(self.parent, it))
                 || OF_PROJECTS.iter().any(|it| self.path.join(it).exists())
         };
-        let (replaced, may_lack_writes) = ("a new clone of the project, or another copy, has replaced it", self.is_open && !is_quiet);
+        let (replaced, may_lack_writes) = (
+            "a new clone of the project, or another copy, has replaced it",
+            self.is_open && !is_quiet,
+        );
         let unseen = || format!("{replaced} while tasks may have written to it");
         if is_new && is_of_new_project() {
             return match self.listing.missing_from(now) {
@@ -142,7 +151,9 @@ impl Kept {
         match self.listing.overwritten(now, by_tasks) {
             Some("") => Some("another file has overwritten it".to_owned()),
             Some(name) => Some(format!("another file has overwritten {name}")),
-            None if is_new && may_lack_writes && self.path.is_dir() && is_seed(now) => Some(unseen()),
+            None if is_new && may_lack_writes && self.path.is_dir() && is_seed(now) => {
+                Some(unseen())
+            }
             None => (self.listing.cleaned(now, by_tasks))
                 .map(|name| format!("nearly all of that was deleted, such as {name}")),
         }

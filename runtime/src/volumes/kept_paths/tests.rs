@@ -195,7 +195,9 @@ fn a_database_is_missed_among_newer_files_and_after_its_commit() {
 fn a_build_may_replace_its_directory() {
     let shop = Shop::running("db");
     for build in 0..2 {
-        shop.run(&format!("cd shop; rm -r db; mkdir db; {ROWS} >db/app-{build}.js"));
+        shop.run(&format!(
+            "cd shop; rm -r db; mkdir db; {ROWS} >db/app-{build}.js"
+        ));
         assert!(!shop.waits());
         shop.start();
     }

@@ -2,12 +2,14 @@
 
 use super::Rollout;
 use crate::fetches;
+use crate::plan::backlog::Turn;
 use crate::plan::filter::is_allowed;
 use crate::plan::overlap::keeps_volume;
 use crate::plan::work::Work;
 use crate::volumes::node_name;
 use wsw_api::fetch::{FetchProgress, Fetching};
 use wsw_api::id::NodeId;
+use wsw_api::spec::FailureAction;
 use wsw_api::task::Task;
 
 /// What the nodes of the slots within the budget have answered.
@@ -47,9 +49,15 @@ fn ask(work: &mut Work<'_>, task: &Task) -> Option<(NodeId, FetchProgress)> {
 
 impl Rollout {
     /// Lets the node of a slot whose turn is still to come begin with its download.
-    pub(super) fn fetch_ahead(&self, work: &mut Work<'_>, old: &Task) {
-        if !self.starts_first() || keeps_volume(work, old) {
-            ask(work, old);
+    pub(super) fn fetch_ahead(&self, work: &mut Work<'_>, old: &Task) -> Turn {
+        let stops_first = !self.starts_first() || keeps_volume(work, old);
+        let answer = stops_first.then(|| ask(work, old)).flatten();
+        let progress = (work.service.update_status.as_ref()).and_then(|it| it.progress);
+        let goes_on = self.config.failure_action == FailureAction::Continue
+            || progress.is_some_and(|it| it.is_late);
+        match answer {
+            Some((_, FetchProgress::Failed(_))) if goes_on => Turn::Stuck,
+            _ => Turn::Serving,
         }
     }
 

@@ -6,6 +6,7 @@ use super::requests::{Evidence, judged};
 use super::{Rollout, running_since};
 use crate::plan::work::Work;
 use std::sync::Arc;
+use wsw_api::gateway::requests::failure_in;
 use wsw_api::id::TaskId;
 use wsw_api::object::UpdateState;
 use wsw_api::service_labels::is_compose;
@@ -24,7 +25,11 @@ impl Rollout {
 
     fn find_last_good(&self, work: &mut Work<'_>) -> Option<TaskId> {
         let (view, service) = (work.view, work.service);
-        let is_updating = service.update_status.as_ref()?.state == UpdateState::Updating;
+        let status = service.update_status.as_ref()?;
+        let is_condemned = status.state == UpdateState::Paused
+            && service.way_back().is_none()
+            && failure_in(&status.message).is_some();
+        let is_updating = status.state == UpdateState::Updating || is_condemned;
         let is_guarded =
             is_compose(&service.spec.annotations.labels) || judged(view, service).is_some();
         let can_fail = self.config.failure_action != FailureAction::Continue;
@@ -49,6 +54,7 @@ impl Rollout {
             .map(|it| running_since(it))
             .min();
         match first.map(|since| since.after(self.monitor())) {
+            _ if is_condemned => Some(last),
             Some(until) if until <= work.now => {
                 let evidence = Evidence::of(work);
                 (matches!(evidence, Evidence::Failed(_)) || !evidence.permits(work)).then_some(last)

@@ -7,11 +7,12 @@ use super::{Rollout, SlotTasks};
 use crate::Store;
 use crate::plan::restart::Cause;
 use crate::plan::work::Work;
-use crate::volumes::node_name;
+use crate::volumes::{anchor, node_name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::id::NodeId;
 use wsw_api::object::{Service, UpdateState};
+use wsw_api::service_labels::is_compose;
 use wsw_api::task::{DesiredState, Task, TaskState};
 
 /// Nodes on which a service does not have its current version, although its update has ended.
@@ -23,6 +24,20 @@ pub(crate) struct Behind {
     pub failure: Option<String>,
 }
 
+/// True for a task that an update leaves alone until its node returns: the service keeps its tasks offline, or the
+/// node has the only copy of a project's volume.
+pub(crate) fn waits_for_its_node(view: &Store, service: &Service, task: &Task) -> bool {
+    let has_only_copy = || {
+        task.node.is_some_and(|node| view.is_down(&node))
+            && task.status.state == TaskState::Running
+            && !service.spec.mode.is_job()
+            && is_compose(&service.spec.annotations.labels)
+            && !crate::plan::is_current(view, service, task)
+            && anchor(view, task).is_some_and(|it| it.replication.standby.is_none())
+    };
+    view.is_kept_offline(task) || has_only_copy()
+}
+
 pub(crate) fn behind(view: &Store, service: &Service) -> Behind {
     let Some(status) = service.update_status.as_ref() else {
         return Behind::default();
@@ -32,7 +47,8 @@ pub(crate) fn behind(view: &Store, service: &Service) -> Behind {
         let is_current = crate::plan::is_current(view, service, task);
         let is_on_trial = is_late && task.meta.created_at >= status.started_at;
         task.is_runnable()
-            && (is_on_trial || (!is_current && (is_late || view.is_kept_offline(task))))
+            && (is_on_trial
+                || (!is_current && (is_late || waits_for_its_node(view, service, task))))
     };
     let tasks = view.tasks_of_service(&service.id).filter(is_behind);
     Behind {

@@ -14,12 +14,13 @@ mod stages;
 mod status;
 
 pub(crate) use late::behind;
+pub(super) use late::waits_for_its_node;
 pub use requests::Reports;
 pub(crate) use requests::judged;
 pub(crate) use stages::STALLED;
 pub(super) use stages::{earlier, early_stage};
 
-use super::backlog::Backlog;
+use super::backlog::{Backlog, Turn};
 use super::nodes::{Verdict, takes_tasks};
 use super::overlap::Room;
 use super::restart::Cause;
@@ -123,10 +124,11 @@ impl Rollout {
                     monitored_until: at,
                 } => monitored_until = monitored_until.max(at),
                 Progress::Outdated { runs } => {
-                    backlog.outdated.insert((runs, slot.group));
+                    let mut turn = if runs { Turn::Serving } else { Turn::Idle };
                     for old in slot.tasks.iter().filter(|_| runs && !is_paused) {
-                        rollout.fetch_ahead(work, old);
+                        turn = turn.max(rollout.fetch_ahead(work, old));
                     }
+                    backlog.outdated.insert((turn, slot.group));
                 }
                 Progress::Offline => rollout.offline += 1,
                 Progress::Held => rollout.finished = false,
@@ -203,7 +205,7 @@ impl Rollout {
         if [new, old]
             .into_iter()
             .flatten()
-            .any(|task| work.view.is_kept_offline(task))
+            .any(|task| waits_for_its_node(work.view, work.service, task))
         {
             return if old.is_some() {
                 Progress::Offline

@@ -1,0 +1,48 @@
+//! The files of writable paths in a rollback. A task that starts gives its volumes the files of its version, so the
+//! services that share a volume with the failed version have to start again.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use wsw_api::host_labels::project_files;
+use wsw_api::release::{Part, Step};
+use wsw_api::spec::ServiceSpec;
+
+/// Returns the volumes of a service whose files differ between its two versions.
+fn changed(part: &Part) -> impl Iterator<Item = &str> {
+    let earlier = part.before.iter().flat_map(|it| of(it));
+    let stays = |files: &(&str, &str)| (part.spec.iter()).any(|it| of(it).any(|it| it == *files));
+    earlier
+        .filter(move |it| !stays(it))
+        .map(|(volume, _)| volume)
+}
+
+fn of(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {
+    project_files(&spec.task.container).map(|(volume, image, _)| (volume, image))
+}
+
+/// Makes the earlier version of a service start again if it had other files.
+pub(super) fn restart(part: &Part, earlier: &mut Arc<ServiceSpec>) {
+    if changed(part).next().is_some() {
+        let new = part.spec.as_ref().map_or(0, |it| it.task.force_update);
+        Arc::make_mut(earlier).task.force_update =
+            new.max(earlier.task.force_update).wrapping_add(1);
+    }
+}
+
+/// Returns the services that a release has not written, but whose files it may have changed through others.
+pub(super) fn bystanders<'a>(
+    parts: impl Iterator<Item = &'a Arc<Part>> + Clone,
+) -> BTreeSet<&'a str> {
+    let written =
+        (parts.clone()).filter(|it| matches!(it.step, Step::Applied(_) | Step::Reverted(_)));
+    let specs = written.filter_map(|it| it.spec.as_deref());
+    let volumes = BTreeSet::from_iter(specs.flat_map(of).map(|(volume, _)| volume));
+
+    let is_affected = |part: &&Arc<Part>| {
+        part.step == Step::Waiting && changed(part).any(|it| volumes.contains(it))
+    };
+    parts
+        .filter(is_affected)
+        .map(|it| it.name.as_str())
+        .collect()
+}
