@@ -16,6 +16,7 @@ mod change_names;
 mod containers;
 mod credentials;
 mod delivery;
+mod fetches;
 mod fifth_level;
 mod files;
 mod frames;
@@ -110,6 +111,7 @@ pub fn all() -> Vec<Form> {
         .chain(credentials::all())
         .chain(owners::all())
         .chain(backup_keys::all())
+        .chain(fetches::all())
         .collect()
 }
 
