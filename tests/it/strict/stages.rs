@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 for_each_kind!(
     version_that_fails_requests_is_rolled_back,
+    last_good_task_with_a_volume_outlasts_a_version_that_fails_requests,
     slots_beyond_the_stage_keep_the_old_version
 );
 
@@ -19,8 +20,9 @@ const NGINX: &str = "user web; pid /tmp/nginx.pid; events {} http { access_log o
     location /status/ { return 500; } location / { return STATUS; } } }";
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Writes a version of three replicas with one canary. A bad one runs, and answers its page with status 500.
-fn write(project: &Project, kind: Kind, (version, is_good): (u32, bool), hold: &str) {
+/// Writes the files of a version with these other mounts, and returns its keys. A bad one runs, and answers its page
+/// with status 500.
+fn program(project: &Project, kind: Kind, is_good: bool, mounts: &str) -> String {
     project.write("page", "page");
     project.write(
         "nginx.conf",
@@ -31,8 +33,14 @@ fn write(project: &Project, kind: Kind, (version, is_good): (u32, bool), hold: &
             "image: shop/nginx, volumes: ['./nginx.conf:/etc/nginx/nginx.conf:ro']".into()
         }
         Kind::Wasm if is_good => kind.server("page"),
-        Kind::Wasm => "image: lab".into(),
+        Kind::Wasm => "image: lab, volumes: []".into(),
     };
+    keys.replace("volumes: [", &format!("volumes: [{mounts}"))
+}
+
+/// Writes a version of three replicas with one canary.
+fn write(project: &Project, kind: Kind, (version, is_good): (u32, bool), hold: &str) {
+    let keys = program(project, kind, is_good, "");
     let settings = "{<<: *fast, update_config: {monitor: 2s}}";
     let labels = format!("{ROUTE}, wsw.update.stages: 1, wsw.update.hold: {hold}");
     project.compose(&format!(
@@ -111,6 +119,25 @@ fn version_that_fails_requests_is_rolled_back(kind: Kind) {
     write(&project, kind, (3, true), "3s");
     visited(worker, "/status/500", || project.deploy(&site).ok());
     assert!(message(&site).contains("the old version failed requests too"));
+}
+
+fn last_good_task_with_a_volume_outlasts_a_version_that_fails_requests(kind: Kind) {
+    let (site, project) = (Site::of(1, kind), Project::new(""));
+    kind.load(&site.cluster);
+    let deploy = |is_good: bool| {
+        let keys = program(&project, kind, is_good, "'rows:/rows', ");
+        project.compose(&format!(
+            "services: {{web: {{{keys}, scale: 2, labels: {{{ROUTE}}}}}}}\nvolumes: {{rows: {{}}}}"
+        ));
+        project.deploy(&site)
+    };
+    deploy(true).ok();
+    let before = site.running("app_web");
+
+    let failed = visited(&site, "/file/page", || deploy(false).failed());
+    assert!(failed.contains("GET shop.test/file/page (500)"), "{failed}");
+    let after = site.wait_running("app_web", 2);
+    assert!(after.keys().any(|it| before.contains_key(it)), "{failed}");
 }
 
 fn slots_beyond_the_stage_keep_the_old_version(kind: Kind) {

@@ -1,6 +1,7 @@
 //! The files of writable paths in a rollback. A task that starts gives its volumes the files of its version, so the
 //! services that share a volume with the failed version have to start again.
 
+use crate::store::StoredRelease;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::host_labels::project_files;
@@ -30,18 +31,16 @@ pub(super) fn restart(part: &Part, earlier: &mut Arc<ServiceSpec>) {
 }
 
 /// Returns the services that a release has not written, but whose files it may have changed through others.
-pub(super) fn bystanders<'a>(
-    parts: impl Iterator<Item = &'a Arc<Part>> + Clone,
-) -> BTreeSet<&'a str> {
-    let written =
-        (parts.clone()).filter(|it| matches!(it.step, Step::Applied(_) | Step::Reverted(_)));
+pub(super) fn bystanders(release: &StoredRelease) -> BTreeSet<&str> {
+    let parts = || release.parts.values();
+    let written = parts().filter(|it| matches!(it.step, Step::Applied(_) | Step::Reverted(_)));
     let specs = written.filter_map(|it| it.spec.as_deref());
     let volumes = BTreeSet::from_iter(specs.flat_map(of).map(|(volume, _)| volume));
 
     let is_affected = |part: &&Arc<Part>| {
         part.step == Step::Waiting && changed(part).any(|it| volumes.contains(it))
     };
-    parts
+    parts()
         .filter(is_affected)
         .map(|it| it.name.as_str())
         .collect()

@@ -312,7 +312,7 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         }
         return;
     }
-    let bystanders = files::bystanders(parts.values());
+    let bystanders = files::bystanders(release);
     let has_to_go_back = |part: &Part| {
         matches!(part.step, Step::Applied(_) | Step::Cleared) || bystanders.contains(&*part.name)
     };
