@@ -157,6 +157,10 @@ impl Board {
         let Some(row) = rows.get_mut(&id) else { return };
         // A backup freezes tasks, too. A user's pause is known by its text after the daemon has restarted.
         row.is_paused = is_frozen && *row.record.status.err == *crate::row::PAUSED;
+        // A task that a new daemon prepares again keeps its state, and still says why it waits.
+        if !status.err.is_empty() && row.record.status.state < TaskState::Running {
+            status.state = status.state.max(row.record.status.state);
+        }
         if status.state < row.record.status.state {
             return;
         }

@@ -19,25 +19,27 @@ pub(super) struct Followed {
     pub is_tracked: bool,
 }
 
-/// Returns the paths below a directory that `git ls-files` lists; none outside of a repository.
-fn git_lists(directory: &Path, flags: &[&str]) -> Option<BTreeSet<PathBuf>> {
+/// Returns what Git prints in a directory; none if it fails, as it does outside of a repository.
+fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
     let mut git = Command::new("git");
-    git.args([
-        "--no-optional-locks",
-        "ls-files",
-        "-z",
-        "--others",
-        "--exclude-standard",
-    ]);
+    git.arg("--no-optional-locks").args(arguments);
     let done = git
-        .args(flags)
         .current_dir(directory)
         .stdin(Stdio::null())
         .output()
         .ok()?;
-    let text = String::from_utf8_lossy(&done.stdout);
-    let paths = text.split_terminator('\0').map(|it| directory.join(it));
-    done.status.success().then(|| paths.collect())
+    (done.status.success()).then(|| String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+/// Returns the paths below a directory that are not in Git.
+fn untracked(directory: &Path, flags: &[&str]) -> Option<BTreeSet<PathBuf>> {
+    let list = ["ls-files", "-z", "--others", "--exclude-standard"];
+    let text = git(directory, &[list.as_slice(), flags].concat())?;
+    Some(
+        text.split_terminator('\0')
+            .map(|it| directory.join(it))
+            .collect(),
+    )
 }
 
 impl Followed {
@@ -60,9 +62,14 @@ impl Followed {
                 is_link: false,
             }]);
         } else if path.is_dir() {
-            let git = |flags| (!is_checkout).then(|| git_lists(path, flags)).flatten();
-            let ignored = git(&["--ignored", "--directory"]).unwrap_or_default();
-            is_tracked |= git(&[]).is_some_and(|untracked| untracked.is_empty());
+            let others = |flags| (!is_checkout).then(|| untracked(path, flags)).flatten();
+            // Git cannot list a directory within an ignored one.
+            let as_a_whole = || {
+                let is_ignored = !is_checkout && git(path, &["check-ignore", "-q", "."]).is_some();
+                BTreeSet::from_iter(is_ignored.then(|| path.to_owned()))
+            };
+            let ignored = others(&["--ignored", "--directory"]).unwrap_or_else(as_a_whole);
+            is_tracked |= others(&[]).is_some_and(|untracked| untracked.is_empty());
             let is_left_out =
                 |it: &Path| it.ends_with(".git") || hidden.contains(it) || ignored.contains(it);
             if !ignored.contains(path) {

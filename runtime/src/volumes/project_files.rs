@@ -419,6 +419,7 @@ mod tests {
         let mut follower = Follower::open(&shop.1, "conf").unwrap();
         follower.record.unfinished.insert("a".into());
         follower.save().unwrap();
+        drop(follower);
         fs::write(shop.path("a"), "half").unwrap();
         shop.start("web", "1", &[]).unwrap();
         assert_eq!(shop.show(), "a=1");

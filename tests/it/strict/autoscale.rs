@@ -177,7 +177,7 @@ fn calls_of_other_containers_are_load() {
     let call = "while :; do echo | busybox nc short 80; usleep 100000; done";
     create(
         "caller",
-        "",
+        "--replicas 1",
         &format!("for n in 1 2 3; do (while :; do {talk}; done) & done; {call}"),
     );
     node.wait_running("short", 2);

@@ -19,6 +19,8 @@ pub(super) fn starts_first(work: &mut Work<'_>, task: &Task) -> bool {
         && task.status.state == TaskState::Running
         && !(work.is_joined || work.is_anchored(task) || work.is_displaced(task))
         && !work.is_stale(task)
+        && (task.replaces.and_then(|id| work.view.task(&id)))
+            .is_none_or(|it| !it.desired.wants_run())
         && work.verdict_of(task) == Some(Verdict::Drained)
 }
 

@@ -227,12 +227,16 @@ fn version_that_fails_on_a_returning_node_is_rolled_back_there() {
 #[test]
 fn late_node_that_cannot_fetch_holds_up_no_other() {
     let (mut world, id) = started(2, UpdateOrder::StopFirst, &[(OFFLINE, "keep")]);
-    for state in [NodeState::Down, NodeState::Ready] {
+    let set_all = |world: &mut World, state| {
         world.node_status(1, state);
         world.node_status(2, state);
-        update_image(&mut world, id);
-        pass(&mut world, 60);
-    }
+        pass(world, 60);
+    };
+    set_all(&mut world, NodeState::Down);
+    update_image(&mut world, id);
+    pass(&mut world, 60);
+    set_all(&mut world, NodeState::Ready);
+
     answer(&mut world, 1, FetchProgress::Failed("disk full".into()));
     answer(&mut world, 2, FetchProgress::Ready);
     pass(&mut world, 60);

@@ -258,7 +258,11 @@ fn advance<'a>(
             stay(work, tasks, task);
             Next::Stays
         }
-        Some(_) if drain::starts_first(work, task) => Next::Joined(restart::beside(work, task)),
+        Some(_) if drain::starts_first(work, task) => {
+            // No event follows if the successor finds no node.
+            work.wake_at(work.now);
+            Next::Joined(restart::beside(work, task))
+        }
         Some(trouble) => replaced(leave(work, tasks, task, trouble, home)),
     }
 }

@@ -1,6 +1,7 @@
 //! The files of writable paths in a rollback. A task that starts gives its volumes the files of its version, so the
 //! services that share a volume with the failed version have to start again.
 
+use crate::Store;
 use crate::store::StoredRelease;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,18 +31,26 @@ pub(super) fn restart(part: &Part, earlier: &mut Arc<ServiceSpec>) {
     }
 }
 
-/// Returns the services that a release has not written, but whose files it may have changed through others.
-pub(super) fn bystanders(release: &StoredRelease) -> BTreeSet<&str> {
+/// Returns the services that a release has not written, but whose files it may have changed through others. Each has
+/// its current version as the one to return to.
+pub(super) fn bystanders(view: &Store, release: &StoredRelease) -> Vec<Arc<Part>> {
     let parts = || release.parts.values();
     let written = parts().filter(|it| matches!(it.step, Step::Applied(_) | Step::Reverted(_)));
     let specs = written.filter_map(|it| it.spec.as_deref());
     let volumes = BTreeSet::from_iter(specs.flat_map(of).map(|(volume, _)| volume));
 
-    let is_affected = |part: &&Arc<Part>| {
-        part.step == Step::Waiting && changed(part).any(|it| volumes.contains(it))
+    let affected = |part: &Arc<Part>| {
+        let part = Part {
+            before: Some(
+                view.service_in(&release.head.stack, &part.name)?
+                    .spec
+                    .clone(),
+            ),
+            ..Part::clone(part)
+        };
+        let is_affected = changed(&part).any(|it| volumes.contains(it));
+        is_affected.then(|| Arc::new(part))
     };
-    parts()
-        .filter(is_affected)
-        .map(|it| it.name.as_str())
-        .collect()
+    let waiting = parts().filter(|it| it.step == Step::Waiting && !it.is_replaced);
+    waiting.filter_map(affected).collect()
 }

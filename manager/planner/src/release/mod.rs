@@ -312,15 +312,13 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         }
         return;
     }
-    let bystanders = files::bystanders(release);
-    let has_to_go_back = |part: &Part| {
-        matches!(part.step, Step::Applied(_) | Step::Cleared) || bystanders.contains(&*part.name)
-    };
+    let bystanders = files::bystanders(view, release);
+    let is_written = |part: &&Arc<Part>| matches!(part.step, Step::Applied(_) | Step::Cleared);
     let mut pending = BTreeMap::new();
-    let (mut is_settled, mut stuck) = (true, None);
+    let (mut is_settled, mut stuck) = (bystanders.is_empty(), None);
     for part in parts.values() {
         let is_back = match part.step {
-            _ if has_to_go_back(part) => false,
+            Step::Applied(_) | Step::Cleared => false,
             _ => match verdict(view, head, part, now, due) {
                 Some(Verdict::Coming(_)) => false,
                 Some(Verdict::Failed(why) | Verdict::Taken(why)) => {
@@ -356,7 +354,9 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         .waits()
         .map(|(taker, giver, _)| (taker, giver.name.as_str())))
     .unzip();
-    for part in parts.values().filter(|part| has_to_go_back(part)) {
+    // They start last, when no task of the release can bring its files any more.
+    let last = bystanders.iter().filter(|_| pending.is_empty());
+    for part in parts.values().filter(is_written).chain(last) {
         let name = part.name.as_str();
         let has_logs = name == cause.service && cause.task.is_some() && part.before.is_none();
         let keeps_logs = has_logs && !due.has_come(head.since.after(LOG_GRACE_PERIOD), now);

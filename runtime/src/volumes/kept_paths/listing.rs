@@ -101,7 +101,14 @@ impl Listing {
     pub fn next(&self, now: &Tree, by_tasks: bool) -> Self {
         let scan = now.scan();
         let all = scan.files.iter().filter(|(name, _)| !is_trivial(name));
-        let mut all = Vec::from_iter(all.map(|it| (now.is_checked_out(it.1), it.0, *it.1)));
+        // A commit of a database does not make it a seed.
+        let is_database = |name: &str, stamp: &Stamp| {
+            (self.files.get(name)).is_some_and(|old| {
+                old.origin == Origin::Task && old.sample.is_binary && old.is_in(now, name, stamp)
+            })
+        };
+        let is_of_git = |name, stamp| now.is_checked_out(stamp) && !is_database(name, stamp);
+        let mut all = Vec::from_iter(all.map(|it| (is_of_git(it.0.as_str(), it.1), it.0, *it.1)));
         all.sort_by_key(|(is_of_git, _, stamp)| (*is_of_git, Reverse(stamp.modified)));
         if let Some(others) = all.get_mut(WITNESSES..) {
             others.sort_by_key(|(is_of_git, _, stamp)| (*is_of_git, Reverse(stamp.bytes)));
@@ -114,12 +121,6 @@ impl Listing {
                 _ => now.sample(name, &stamp),
             };
             let origin = match old {
-                // A commit of a database does not make it a seed.
-                Some(old)
-                    if old.origin == Origin::Task && old.sample == sample && sample.is_binary =>
-                {
-                    Origin::Task
-                }
                 _ if is_of_git => Origin::Git,
                 Some(old) if old.origin == Origin::Task || old.sample == sample => old.origin,
                 _ if by_tasks && !stamp.is_copy() => Origin::Task,

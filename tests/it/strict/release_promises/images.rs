@@ -48,7 +48,7 @@ fn task_runs_on_while_its_image_crosses_a_slow_link(kind: Kind) {
     site.net.slow(1, 4_000, 50);
     site.line("service update -d --image db:2 db").ok();
     let status = || site.json("/services/db")["UpdateStatus"].to_string();
-    until_value("the transfer", status, |it| it.contains("of 4."));
+    until_value("the transfer", status, |it| it.contains("MB)"));
     assert_eq!(site.running("db"), old);
     until_value("the update", status, |it| it.contains("update completed"));
     assert_ne!(site.wait_running("db", 1), old);
