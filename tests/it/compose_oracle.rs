@@ -71,7 +71,6 @@ const DIFFERENCES: &[Difference] = &[
     differs("build", "services.build.labels", "", ""),
     differs("edits", "services.depends_on.restart", "", "no"),
     differs("edits", "services.restart", "has ended", "1"),
-    differs("edits", "services.volumes", "local edit", "first"),
     differs("files", "services.tmpfs", "over a directory", "/seeded 0:0 1777 | 0"),
     differs("host", "services.cpu_period", "", "100000"),
     differs("host", "services.deploy.resources.reservations.memory", "", "0"),

@@ -6,6 +6,8 @@ use std::path::Path;
 
 /// Image that neither a node nor a registry has: its tasks are rejected.
 const MISSING: [&str; 3] = ["--no-resolve-image", "--image", "nothing:1"];
+/// A task stops before the image of its successor is looked for.
+const AS_SWARM: [&str; 2] = ["--label", "wsw.update.fetch=late"];
 const MONITOR: [&str; 4] = ["--update-monitor", "1s", "--rollback-monitor", "1s"];
 
 #[test]
@@ -17,7 +19,12 @@ fn failure_action_decides_about_the_other_tasks() {
             &node,
             action,
             3,
-            &[&MONITOR[..], &["--update-failure-action", action]].concat(),
+            &[
+                &MONITOR[..],
+                &AS_SWARM,
+                &["--update-failure-action", action],
+            ]
+            .concat(),
         );
         node.running(action)
     });

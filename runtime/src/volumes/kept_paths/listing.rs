@@ -14,6 +14,10 @@ use std::time::Duration;
 pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 /// Endings of the files that editors keep beside an open one.
 const SCRATCH: [&str; 3] = [".swp", ".swo", "~"];
+/// Directories that a package manager or an interpreter fills again.
+const CACHES: [&str; 3] = ["node_modules", "__pycache__", ".venv"];
+/// Endings of logs, and of the files that SQLite removes as it closes a database.
+const COMPANIONS: [&str; 5] = [".log", ".log.gz", "-wal", "-shm", "-journal"];
 /// Files that stand for a path: this many of the newest, and of the largest. Those of Git come last.
 const WITNESSES: usize = 16;
 /// Ages from which a file is no job in a queue and no part of a batch: in general, and if it has outlived a task.
@@ -50,6 +54,10 @@ impl File {
         *stamp == self.stamp || now.sample(name, stamp) == self.sample
     }
 
+    fn is_database(&self) -> bool {
+        self.origin == Origin::Task && self.sample.changes.is_some()
+    }
+
     /// True if an editor could have made the other file of this one.
     fn is_edited_to(&self, other: &Stamp) -> bool {
         let lost = self.stamp.bytes.saturating_sub(other.bytes);
@@ -72,13 +80,19 @@ fn is_placeholder(name: &str) -> bool {
 }
 
 fn is_trivial(name: &str) -> bool {
-    is_placeholder(name) || SCRATCH.iter().any(|it| name.ends_with(it))
+    is_placeholder(name)
+        || SCRATCH.iter().any(|it| name.ends_with(it))
+        || name.split('/').any(|it| CACHES.contains(&it))
+}
+
+fn is_companion(name: &str) -> bool {
+    COMPANIONS.iter().any(|it| name.ends_with(it))
 }
 
 /// Returns the files that are not Git's.
-fn own_files(now: &Tree) -> impl Iterator<Item = &Stamp> {
+fn own_files(now: &Tree) -> impl Iterator<Item = (&String, &Stamp)> {
     let files = now.scan().files.iter().filter(|it| !is_trivial(it.0));
-    files.map(|it| it.1).filter(|it| !now.is_checked_out(it))
+    files.filter(|it| !now.is_checked_out(it.1))
 }
 
 /// True if a path is as Git checks it out.
@@ -103,9 +117,8 @@ impl Listing {
         let all = scan.files.iter().filter(|(name, _)| !is_trivial(name));
         // A commit of a database does not make it a seed.
         let is_database = |name: &str, stamp: &Stamp| {
-            (self.files.get(name)).is_some_and(|old| {
-                old.origin == Origin::Task && old.sample.is_binary && old.is_in(now, name, stamp)
-            })
+            (self.files.get(name))
+                .is_some_and(|old| old.is_database() && old.is_in(now, name, stamp))
         };
         let is_of_git = |name, stamp| now.is_checked_out(stamp) && !is_database(name, stamp);
         let mut all = Vec::from_iter(all.map(|it| (is_of_git(it.0.as_str(), it.1), it.0, *it.1)));
@@ -217,13 +230,16 @@ impl Listing {
             let is_new = !is_same(stamp.identity, file.stamp.identity);
             // No task can replace a file that is mounted by itself. An empty one is a person's wish to begin anew.
             let is_remounted = is_new && name.is_empty();
-            let has_shrunk = !by_tasks && stamp.bytes < file.stamp.bytes;
+            let is_older = || match (file.sample.changes, now.sample(name, &stamp).changes) {
+                (Some(known), Some(found)) if known != found => found < known,
+                _ => stamp.bytes < file.stamp.bytes && !is_companion(name),
+            };
             let is_foreign = match file.origin {
                 Origin::Git => false,
                 _ if is_new && now.is_checked_out(&stamp) => true,
                 Origin::Found => false,
                 Origin::Task => {
-                    (stamp.bytes > 0 && (is_remounted || has_shrunk))
+                    (stamp.bytes > 0 && (is_remounted || (!by_tasks && is_older())))
                         || (is_new && stamp.is_copy())
                         || file.seed.is_some_and(|it| it == now.sample(name, &stamp))
                 }
@@ -236,18 +252,27 @@ impl Listing {
             .map(|it| it.0.as_str())
     }
 
-    /// Returns one of the files of a directory that has lost nearly all of its data, as after `git clean`.
+    /// Returns one of the files of a directory that has lost nearly all of its data, as after `git clean`, or a
+    /// database while no task ran.
     pub fn cleaned(&self, now: &Tree, by_tasks: bool) -> Option<&str> {
         let is_lost = |(name, file): &(&String, &File)| {
             file.origin != Origin::Git
                 && (file.is_lasting || !by_tasks)
+                && !is_companion(name)
                 && now.stamp(name).is_none()
         };
         let lost = Vec::from_iter(self.files.iter().filter(is_lost));
-        let (name, _) = lost.iter().max_by_key(|it| it.1.stamp.bytes)?;
+        let (name, largest) = lost
+            .iter()
+            .max_by_key(|it| (it.1.is_database(), it.1.stamp.bytes))?;
         let bytes = sum(lost.iter().map(|it| &it.1.stamp));
-        let is_all = || !now.scan().files.is_empty() && bytes / LOST_TO_LEFT >= sum(own_files(now));
-        (bytes > TRIFLE_BYTES && is_all()).then_some(name)
+        let left = || {
+            sum(own_files(now)
+                .filter(|it| !is_companion(it.0))
+                .map(|it| it.1))
+        };
+        let is_much = || (largest.is_database() && !by_tasks) || bytes / LOST_TO_LEFT >= left();
+        (bytes > TRIFLE_BYTES && !now.scan().files.is_empty() && is_much()).then_some(name)
     }
 
     /// Lets the files be as old as those of a service that has run for a while.

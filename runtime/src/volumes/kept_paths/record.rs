@@ -155,7 +155,7 @@ impl Kept {
                 Some(unseen())
             }
             None => (self.listing.cleaned(now, by_tasks))
-                .map(|name| format!("nearly all of that was deleted, such as {name}")),
+                .map(|name| format!("data was deleted from it, such as {name}")),
         }
     }
 

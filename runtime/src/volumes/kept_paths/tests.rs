@@ -69,6 +69,22 @@ impl Shop {
         self.look();
     }
 
+    /// Writes the header of a database of SQLite, with its counter of changes.
+    fn write_database(&self, name: &str, changes: u32, bytes: usize) {
+        let mut content = [
+            b"SQLite format 3\0".as_slice(),
+            &[0; 8],
+            &changes.to_be_bytes(),
+        ]
+        .concat();
+        content.resize(bytes, 0);
+        fs::write(self.top.path().join("shop").join(name), content).unwrap();
+        self.run("true");
+        if self.kept.is_used(&self.path) {
+            self.look();
+        }
+    }
+
     fn stop(&self) {
         self.kept.used.lock().clear();
         self.kept.look(&self.path, Look::Thorough, false);
@@ -183,11 +199,35 @@ fn a_copy_of_the_seed_is_no_data_even_without_git() {
 #[test]
 fn a_database_is_missed_among_newer_files_and_after_its_commit() {
     let shop = Shop::running("db");
-    shop.write("db/app.db");
+    shop.write_database("db/app.db", 1, 500);
     shop.run("cd shop; git -c user.name=a -c user.email=a@b commit -qam wip");
     shop.run("cd shop/db; seq 50 | xargs touch");
     shop.stop();
     shop.run("git -C shop reset -q --hard origin/HEAD");
+    assert!(shop.waits());
+}
+
+#[test]
+fn a_database_may_lose_its_companions_and_shrink_but_not_go_back_or_vanish() {
+    let stopped = || {
+        let shop = Shop::running("db");
+        shop.write_database("db/rows", 50, 4_096);
+        shop.run("cd shop/db; seq 9999 | tee rows-wal app.log >upload");
+        shop.stop();
+        shop.age();
+        shop
+    };
+    let shop = stopped();
+    shop.run("rm shop/db/rows-wal shop/db/app.log");
+    shop.write_database("db/rows", 51, 1_024);
+    assert!(!shop.waits());
+
+    let shop = stopped();
+    shop.write_database("db/rows", 3, 8_192);
+    assert!(shop.waits());
+
+    let shop = stopped();
+    shop.run("rm shop/db/rows");
     assert!(shop.waits());
 }
 

@@ -67,6 +67,8 @@ impl Stamp {
 pub(super) struct Sample {
     digest: [u32; 2],
     pub is_binary: bool,
+    /// The counter of changes, if it is a database of SQLite.
+    pub changes: Option<u32>,
 }
 
 /// The uppermost entries below a directory. A path that is a file has that file, under the empty name.
@@ -119,6 +121,7 @@ impl Tree {
         Sample {
             digest: [word(&digest, 0), word(&digest, 1)],
             is_binary: content.contains(&0),
+            changes: (content.starts_with(b"SQLite format 3\0")).then(|| word(&content, 6)),
         }
     }
 
