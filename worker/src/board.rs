@@ -149,6 +149,13 @@ impl Board {
         }
     }
 
+    /// Notes that an earlier daemon may have prepared a task, which has not started.
+    pub fn inherit_prepared(&self, id: TaskId) {
+        if let Some(row) = self.lock().rows.get_mut(&id) {
+            row.may_be_ready = true;
+        }
+    }
+
     /// Stores a status and queues it for the leader, unless it would move the state back.
     pub fn post(&self, id: TaskId, mut status: TaskStatus) {
         let (node, is_frozen) = (self.node, self.controllers.is_paused(id));
@@ -157,9 +164,9 @@ impl Board {
         let Some(row) = rows.get_mut(&id) else { return };
         // A backup freezes tasks, too. A user's pause is known by its text after the daemon has restarted.
         row.is_paused = is_frozen && *row.record.status.err == *crate::row::PAUSED;
-        // A task that a new daemon prepares again keeps its state, and still says why it waits.
-        if !status.err.is_empty() && row.record.status.state < TaskState::Running {
-            status.state = status.state.max(row.record.status.state);
+        // The leader ignores an earlier state, and has to learn why a task waits that is prepared again.
+        if row.may_be_ready && !status.err.is_empty() {
+            status.state = status.state.max(TaskState::Ready);
         }
         if status.state < row.record.status.state {
             return;

@@ -51,6 +51,8 @@ pub struct Row {
     pub trouble: Option<Arc<str>>,
     /// A user has frozen its processes.
     pub is_paused: bool,
+    /// The daemon before this one may have reported it as ready.
+    pub may_be_ready: bool,
 }
 
 impl Row {
@@ -64,6 +66,7 @@ impl Row {
             note: None,
             trouble: None,
             is_paused: false,
+            may_be_ready: false,
         }
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use wsw_api::labels::POST_START;
 use wsw_api::payload::PayloadRef;
 use wsw_api::session::AssignedTask;
-use wsw_api::{TaskId, TaskState, TaskStatus, Template, Time};
+use wsw_api::{DesiredState, TaskId, TaskState, TaskStatus, Template, Time};
 use wsw_runtime::{AdoptedState, AdoptedTask, Controller, TaskRequest};
 
 impl Tasks {
@@ -64,7 +64,12 @@ impl Tasks {
                 {
                     self.fail_lost(*id)
                 }
-                None => self.start_driver(&entry.task, None, TaskState::Assigned),
+                None => {
+                    if entry.task.desired == DesiredState::Ready {
+                        self.board.inherit_prepared(*id);
+                    }
+                    self.start_driver(&entry.task, None, TaskState::Assigned);
+                }
             }
             if self.targets.contains_key(id) {
                 continue;
