@@ -20,7 +20,7 @@ struct Service {
     secret: u64,
     fixed: u64,
     own: u64,
-    /// Files of a writable directory, besides one that always stays.
+    /// Files of a writable directory, besides two that always stay. If most files went, `--force` would keep them.
     directory: BTreeMap<&'static str, u64>,
     host: u64,
     user: u64,
@@ -53,6 +53,7 @@ fn write(project: &Project, services: &Services, fails: bool) {
             ("secret", it.secret),
             ("fixed", it.fixed),
             ("own", it.own),
+            ("dir/y", 0),
             ("dir/z", 0),
         ];
         let files = it
@@ -108,8 +109,9 @@ fn check(site: &Site, services: &Services) {
             ..
         } = it;
         let files: String = files.collect();
-        let page =
-            format!("{variable}\nsecret {secret}\nfixed {fixed}\nown {own}\n{files}dir/z 0\n");
+        let page = format!(
+            "{variable}\nsecret {secret}\nfixed {fixed}\nown {own}\n{files}dir/y 0\ndir/z 0\n"
+        );
         let visitor = Visitor::at(site).with(&["-u", &format!("u{}:test", it.user)]);
         let url = format!("http://{name}{}.test/page", it.host);
         // The gateway gets its table a moment later.
