@@ -147,6 +147,11 @@ impl Volumes {
         }
     }
 
+    /// Returns the warnings about paths that lack the data of their running tasks.
+    pub fn path_warnings(&self) -> Vec<wsw_api::problem::Warning> {
+        self.kept.warnings()
+    }
+
     /// Returns the paths in which a stack has data that its next paths lack. Blocking.
     pub fn paths_left_by(&self, stack: &str, next: &[PathBuf]) -> Vec<String> {
         let left = self.kept.left_by(stack, next);

@@ -17,6 +17,7 @@ for_each_kind!(
     writes_of_an_adopted_task_are_missed_in_a_new_clone,
     prepared_task_does_not_start_in_a_new_clone,
     removed_stack_does_not_begin_anew_in_another_directory,
+    stopped_service_does_not_start_on_a_larger_seed,
 );
 
 fn node_with(kind: Kind) -> (Node, Workload) {
@@ -320,6 +321,28 @@ fn writes_of_an_adopted_task_are_missed_in_a_new_clone(kind: Kind) {
     write_seed(&project);
     let refusal = project.deploy(&node).failed();
     assert!(refusal.contains("a new clone"), "{refusal}");
+}
+
+fn stopped_service_does_not_start_on_a_larger_seed(kind: Kind) {
+    let (node, _) = node_with(kind);
+    let project = Project::with_path(kind, "./app.db:/data/app.db", "/data/app.db");
+    let file = write_seed(&project);
+    fs::write(&file, b"\0seed").unwrap();
+    project.deploy(&node).ok();
+    let content = || fs::read(&file).unwrap();
+    until_value("the start", content, |it| it == b"\0seedx");
+    node.line("service stop app_db").ok();
+    let record = || fs::read_to_string(node.data_root().join("paths.json")).unwrap();
+    until_value("the last look", record, |it| {
+        it.contains(r#""is_open":false"#)
+    });
+
+    fs::write(&file, b"\0a larger seed").unwrap();
+    let refusal = project.deploy(&node).failed();
+    assert!(refusal.contains("has overwritten it"), "{refusal}");
+    fs::write(&file, b"\0seedx").unwrap();
+    node.line("service start app_db").ok();
+    until_value("the next start", content, |it| it == b"\0seedxx");
 }
 
 fn removed_stack_does_not_begin_anew_in_another_directory(kind: Kind) {

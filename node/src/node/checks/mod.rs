@@ -26,7 +26,7 @@ pub(crate) fn of_worker(problem: &str) -> Option<Warning> {
     }
 }
 
-/// Problems of the receivers of logs, of the audit log, and of the port for users.
+/// Problems of the receivers of logs, of the audit log, of the port for users, and of the paths of tasks.
 fn of_parts(node: &Node) -> impl Iterator<Item = Warning> + use<> {
     let receivers = node.shipper.problems().into_iter();
     let receivers =
@@ -34,6 +34,7 @@ fn of_parts(node: &Node) -> impl Iterator<Item = Warning> + use<> {
     receivers
         .chain(node.audit.warning())
         .chain(node.port_problem.lock().clone())
+        .chain(node.runtime.volumes().path_warnings())
 }
 
 /// Returns the current problems. With `probe`, the other nodes and the DNS servers are asked first, and the

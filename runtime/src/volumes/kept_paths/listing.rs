@@ -1,14 +1,12 @@
 //! The files that a path had at a look, where each came from, and whether the path has them still.
-//!
-//! The kernel does not say who has changed a file. So a change counts as a loss only on evidence that no task made it:
-//! no task had the path, the path is another one, the file is in Git's index, it is a copy with an earlier time, it has
-//! its first content again, or nearly all of the old data has vanished at once.
 
-use super::tree::{Sample, Stamp, Tree, is_same};
+use super::file::{File, Habit, KNOWN_WORDS, Origin, Since, is_at_once, is_companion};
+use super::holders::is_held;
+use super::tree::{Stamp, Tree};
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
 
 /// Files by which Git keeps a directory that has no data.
 pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
@@ -16,8 +14,6 @@ pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep
 const SCRATCH: [&str; 3] = [".swp", ".swo", "~"];
 /// Directories that a package manager or an interpreter fills again.
 const CACHES: [&str; 3] = ["node_modules", "__pycache__", ".venv"];
-/// Endings of logs, and of the files that SQLite removes as it closes a database.
-const COMPANIONS: [&str; 5] = [".log", ".log.gz", "-wal", "-shm", "-journal"];
 /// Files that stand for a path: this many of the newest, and of the largest. Those of Git come last.
 const WITNESSES: usize = 16;
 /// Ages from which a file is no job in a queue and no part of a batch: in general, and if it has outlived a task.
@@ -25,45 +21,8 @@ const LASTING: Duration = Duration::from_secs(24 * 3_600);
 const LASTING_AT_START: Duration = Duration::from_secs(600);
 /// Size of a lock or of a process ID, which tasks remove as they exit.
 const TRIFLE_BYTES: u64 = 64;
-/// Bytes that an edit takes out of a file.
-const EDIT_BYTES: u64 = 2 << 10;
 /// Data is gone if it was this many times as large as what is left, such as a log and settings.
 const LOST_TO_LEFT: u64 = 4;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Origin {
-    Git,
-    /// It was there before any task, or a person has put it there.
-    Found,
-    /// It has appeared or changed while a task had the path.
-    Task,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct File {
-    stamp: Stamp,
-    sample: Sample,
-    origin: Origin,
-    /// Its content before tasks changed it.
-    seed: Option<Sample>,
-    is_lasting: bool,
-}
-
-impl File {
-    fn is_in(&self, now: &Tree, name: &str, stamp: &Stamp) -> bool {
-        *stamp == self.stamp || now.sample(name, stamp) == self.sample
-    }
-
-    fn is_database(&self) -> bool {
-        self.origin == Origin::Task && self.sample.changes.is_some()
-    }
-
-    /// True if an editor could have made the other file of this one.
-    fn is_edited_to(&self, other: &Stamp) -> bool {
-        let lost = self.stamp.bytes.saturating_sub(other.bytes);
-        !self.sample.is_binary && lost <= EDIT_BYTES.min(other.bytes)
-    }
-}
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Listing {
@@ -73,6 +32,8 @@ pub(super) struct Listing {
     bytes: u64,
     /// The path has more entries than were scanned.
     is_cut: bool,
+    /// The time of the project's Compose file when a task last started.
+    project_changed: Option<SystemTime>,
 }
 
 fn is_placeholder(name: &str) -> bool {
@@ -83,10 +44,6 @@ fn is_trivial(name: &str) -> bool {
     is_placeholder(name)
         || SCRATCH.iter().any(|it| name.ends_with(it))
         || name.split('/').any(|it| CACHES.contains(&it))
-}
-
-fn is_companion(name: &str) -> bool {
-    COMPANIONS.iter().any(|it| name.ends_with(it))
 }
 
 /// Returns the files that are not Git's.
@@ -127,6 +84,9 @@ impl Listing {
             others.sort_by_key(|(is_of_git, _, stamp)| (*is_of_git, Reverse(stamp.bytes)));
         }
 
+        let is_copy = |stamp: &Stamp| {
+            stamp.is_copy() || is_at_once(Some(stamp.modified), self.project_changed_since(now))
+        };
         let describe = |(is_of_git, name, stamp): (bool, &String, Stamp)| {
             let old = self.files.get(name);
             let sample = match old {
@@ -136,7 +96,7 @@ impl Listing {
             let origin = match old {
                 _ if is_of_git => Origin::Git,
                 Some(old) if old.origin == Origin::Task || old.sample == sample => old.origin,
-                _ if by_tasks && !stamp.is_copy() => Origin::Task,
+                _ if by_tasks && !is_copy(&stamp) => Origin::Task,
                 _ => Origin::Found,
             };
             let seed = match origin {
@@ -144,7 +104,23 @@ impl Listing {
                 // Tasks truncate files.
                 _ => Some(sample).filter(|_| stamp.bytes > 0),
             };
+            let is_in_place = old.is_some_and(|old| {
+                !old.is_replaced_by(&stamp) && (old.habit == Habit::InPlace || old.sample != sample)
+            });
+            let habit = match origin {
+                Origin::Task if is_in_place || sample.is_sqlite => Habit::InPlace,
+                _ => Habit::Unknown,
+            };
+            let words = match old {
+                _ if origin != Origin::Task || sample.is_binary || is_companion(name) => {
+                    BTreeSet::new()
+                }
+                Some(old) if old.sample == sample && !old.words.is_empty() => old.words.clone(),
+                _ => (now.words(name, &stamp).into_iter().take(KNOWN_WORDS)).collect(),
+            };
             let file = File {
+                habit,
+                words,
                 stamp,
                 sample,
                 origin,
@@ -158,11 +134,13 @@ impl Listing {
             entries: scan.entries,
             bytes: sum(scan.files.values()),
             is_cut: scan.is_cut(),
+            project_changed: self.project_changed,
         }
     }
 
     /// Notes that a task is about to start on these files.
-    pub fn at_start(mut self) -> Self {
+    pub fn at_start(mut self, now: &Tree) -> Self {
+        self.project_changed = now.project_changed();
         for file in self.files.values_mut() {
             file.is_lasting |= file.stamp.age() >= LASTING_AT_START;
         }
@@ -172,9 +150,41 @@ impl Listing {
     /// True if a new listing is worth a write to the disk, although tasks are known to write.
     pub fn has_news(&self, now: &Tree) -> bool {
         let bytes = sum(now.scan().files.values());
-        let mut seeds = self.files.iter().filter(|it| it.1.origin != Origin::Task);
-        bytes.min(self.bytes) < bytes.max(self.bytes) / 2
-            || seeds.any(|(name, file)| now.stamp(name) != Some(file.stamp))
+        let is_news = |(name, file): (&String, &File)| match (file.origin, now.stamp(name)) {
+            (Origin::Task, Some(stamp)) => {
+                file.habit == Habit::Unknown && stamp != file.stamp && !file.is_replaced_by(&stamp)
+            }
+            (Origin::Task, None) => false,
+            (_, stamp) => stamp != Some(file.stamp),
+        };
+        bytes.min(self.bytes) < bytes.max(self.bytes) / 2 || self.files.iter().any(is_news)
+    }
+
+    fn project_changed_since(&self, now: &Tree) -> Option<SystemTime> {
+        (now.project_changed()).filter(|it| Some(*it) != self.project_changed)
+    }
+
+    /// Returns the listing with a file that a task still writes to, although another one has taken its name.
+    pub fn with_displaced(&self, now: &Tree) -> Option<Self> {
+        let is_displaced = |(name, file): &(&String, &File)| {
+            file.habit == Habit::InPlace
+                && !is_companion(name)
+                && now.stamp(name).is_some_and(|it| file.is_replaced_by(&it))
+                && is_held(file.stamp.identity)
+        };
+        let (name, _) = self.files.iter().find(is_displaced)?;
+        let mut listing = self.clone();
+        listing.files.get_mut(name)?.habit = Habit::Displaced;
+        Some(listing)
+    }
+
+    /// Returns the names of the files that tasks have written, and that are as they were listed.
+    pub fn unchanged_data<'a>(&'a self, now: &'a Tree) -> impl Iterator<Item = &'a str> {
+        let data = self
+            .of_origin(Origin::Task)
+            .filter(|it| !is_companion(it.0));
+        let unchanged = data.filter(|(name, file)| now.stamp(name) == Some(file.stamp));
+        unchanged.map(|it| it.0.as_str())
     }
 
     /// Returns the listing in which all files count as written by tasks.
@@ -211,7 +221,7 @@ impl Listing {
             (Origin::Task, Some(stamp)) => !file.is_in(now, name, &stamp),
             (Origin::Found, Some(stamp)) => {
                 now.is_checked_out(&stamp)
-                    && !file.is_edited_to(&stamp)
+                    && !file.is_edited_to(now, name, &stamp)
                     && !file.is_in(now, name, &stamp)
             }
         };
@@ -221,35 +231,23 @@ impl Listing {
 
     /// Returns a file that somebody else has overwritten, as `git reset --hard` and `rsync` do. `by_tasks` says that
     /// tasks may have changed the path since this listing.
-    pub fn overwritten(&self, now: &Tree, by_tasks: bool) -> Option<&str> {
-        let is_overwritten = |(name, file): &(&String, &File)| {
-            let changed = now.stamp(name).filter(|it| *it != file.stamp);
-            let Some(stamp) = changed.filter(|it| !file.is_edited_to(it)) else {
-                return false;
+    pub fn overwritten(
+        &self,
+        now: &Tree,
+        by_tasks: bool,
+        edited: &BTreeSet<String>,
+    ) -> Option<&str> {
+        let mut changed =
+            (self.files.iter()).filter(|(name, file)| now.stamp(name) != Some(file.stamp));
+        let found = changed.find(|(name, file)| {
+            let since = Since {
+                by_tasks,
+                edited,
+                project_changed: self.project_changed_since(now),
             };
-            let is_new = !is_same(stamp.identity, file.stamp.identity);
-            // No task can replace a file that is mounted by itself. An empty one is a person's wish to begin anew.
-            let is_remounted = is_new && name.is_empty();
-            let is_older = || match (file.sample.changes, now.sample(name, &stamp).changes) {
-                (Some(known), Some(found)) if known != found => found < known,
-                _ => stamp.bytes < file.stamp.bytes && !is_companion(name),
-            };
-            let is_foreign = match file.origin {
-                Origin::Git => false,
-                _ if is_new && now.is_checked_out(&stamp) => true,
-                Origin::Found => false,
-                Origin::Task => {
-                    (stamp.bytes > 0 && (is_remounted || (!by_tasks && is_older())))
-                        || (is_new && stamp.is_copy())
-                        || file.seed.is_some_and(|it| it == now.sample(name, &stamp))
-                }
-            };
-            is_foreign && !file.is_in(now, name, &stamp)
-        };
-        self.files
-            .iter()
-            .find(is_overwritten)
-            .map(|it| it.0.as_str())
+            file.is_overwritten(now, name, since)
+        });
+        found.map(|it| it.0.as_str())
     }
 
     /// Returns one of the files of a directory that has lost nearly all of its data, as after `git clean`, or a

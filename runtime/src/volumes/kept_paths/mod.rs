@@ -4,6 +4,9 @@
 //! its [`marker`], or lacks the files of its last `listing`. A record of a path that lacks them is changed only by
 //! a restore or a person.
 
+mod edits;
+mod file;
+mod holders;
 mod listing;
 mod record;
 #[cfg(test)]
@@ -15,9 +18,10 @@ pub(crate) use listing::GIT_PLACEHOLDERS;
 pub(crate) use record::{RESTORING, Writer, beside, marker};
 pub(crate) use tree::Identity;
 
+use edits::Edits;
 use listing::Listing;
 use parking_lot::Mutex;
-use record::{Kept, acceptance};
+use record::{Kept, Seen, acceptance};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,6 +31,7 @@ use tree::{Tree, identity};
 use writes::Writes;
 use wsw_api::access::stack_of;
 use wsw_api::labels::Labels;
+use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
 use wsw_api::volume::data::{self, Data};
@@ -61,6 +66,9 @@ pub(crate) struct KeptPaths {
     /// The paths of the tasks that have not exited.
     used: Mutex<BTreeMap<TaskId, BTreeSet<PathBuf>>>,
     writes: Mutex<Writes>,
+    edits: Mutex<Edits>,
+    /// About paths of running tasks on which the next task would wait.
+    warnings: Mutex<Vec<Warning>>,
 }
 
 impl Writer {
@@ -82,6 +90,11 @@ pub(crate) async fn identities(paths: Vec<PathBuf>) -> Result<Vec<Option<Identit
     files::blocking(move || Ok(paths.iter().map(|it| identity(it)).collect())).await?
 }
 
+/// True if a task of one path can write to files of the other.
+fn overlap(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
+}
+
 fn read(file: &Path) -> Result<Vec<Kept>> {
     let all = match files::read_bounded(file, MAX_BYTES) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
@@ -97,6 +110,8 @@ impl KeptPaths {
             records: Mutex::default(),
             used: Mutex::default(),
             writes: Mutex::default(),
+            edits: Mutex::default(),
+            warnings: Mutex::default(),
         })
     }
 
@@ -111,12 +126,20 @@ impl KeptPaths {
         }
     }
 
-    fn is_quiet(&self, path: &Path) -> bool {
-        self.writes.lock().is_quiet(path)
+    fn seen(&self, path: &Path) -> Seen {
+        Seen {
+            is_quiet: self.writes.lock().is_quiet(path),
+            edited: self.edits.lock().edited(path),
+        }
     }
 
     fn is_used(&self, path: &Path) -> bool {
-        self.used.lock().values().any(|paths| paths.contains(path))
+        (self.used.lock().values().flatten()).any(|it| overlap(it, path))
+    }
+
+    /// Returns the losses that no task has met yet. It does not block.
+    pub(crate) fn warnings(&self) -> Vec<Warning> {
+        self.warnings.lock().clone()
     }
 
     /// Notes what tasks write to their paths, for as long as this exists.
@@ -130,12 +153,62 @@ impl KeptPaths {
                     _ => Look::Passing,
                 };
                 // Tasks may have written and exited while no daemon ran.
+                this.edits.lock().read_events();
                 if round < 2 || !this.used.lock().is_empty() {
-                    let _ = files::blocking(move || this.look_at_open(look, round > 0)).await;
+                    let looks = move || {
+                        if round == 0 {
+                            this.watch_closed();
+                        }
+                        this.note_losses();
+                        this.look_at_open(look, round > 0);
+                    };
+                    let _ = files::blocking(looks).await;
+                } else {
+                    this.warnings.lock().clear();
                 }
                 tokio::time::sleep(LOOK_INTERVAL).await;
             }
         }
+    }
+
+    fn watch_closed(&self) {
+        let all = self.records().unwrap_or_default();
+        for record in all.iter().filter(|it| !it.is_open) {
+            self.watch_edits(&record.path, &record.listing);
+        }
+    }
+
+    fn watch_edits(&self, path: &Path, listing: &Listing) {
+        let now = Tree::at(path);
+        let names = Vec::from_iter(listing.unchanged_data(&now));
+        self.edits.lock().watch(path, names.into_iter());
+    }
+
+    fn note_losses(&self) {
+        let used = BTreeSet::from_iter(self.used.lock().values().flatten().cloned());
+        let warning = |path: &PathBuf| {
+            let problem = format!("a running service has had its data in {}", path.display());
+            Some(Warning::new(
+                format_args!("{problem}, but {}", self.loss(path)?),
+                "do so before the task ends, since the next one will wait",
+            ))
+        };
+        let warnings = used.iter().filter_map(warning).collect();
+        *self.warnings.lock() = warnings;
+    }
+
+    /// Returns the records, after it has noted a replaced file that a task still writes to. That ends with the task.
+    fn records_for(&self, path: &Path) -> Result<Arc<[Kept]>> {
+        let (all, now) = (self.records()?, Tree::at(path));
+        for old in all.iter().filter(|it| it.path == path && it.is_open) {
+            if let Some(listing) = old.listing.with_displaced(&now) {
+                self.change(|all| {
+                    let same = all.iter_mut().filter(|it| *it == old);
+                    same.for_each(|it| it.listing = listing.clone());
+                })?;
+            }
+        }
+        self.records()
     }
 
     /// `knows_tasks` is false while the daemon may still adopt some.
@@ -159,18 +232,27 @@ impl KeptPaths {
         let paths = self.used.lock().remove(&task).unwrap_or_default();
         for path in paths {
             let this = self.clone();
-            tokio::task::spawn_blocking(move || {
-                this.look(&path, Look::Thorough, this.is_used(&path));
-            });
+            tokio::task::spawn_blocking(move || this.look_around(&path));
+        }
+    }
+
+    /// Looks at all paths to which the tasks of this one could write.
+    fn look_around(&self, path: &Path) {
+        let all = self.records().unwrap_or_default();
+        let open = all
+            .iter()
+            .filter(|it| it.is_open && overlap(&it.path, path));
+        for path in BTreeSet::from_iter(open.map(|it| &*it.path).chain([path])) {
+            self.look(path, Look::Thorough, self.is_used(path));
         }
     }
 
     /// Lists a path again for all of its records. `stays_open` says that tasks go on writing.
     fn look(&self, path: &Path, look: Look, stays_open: bool) {
-        let recorded = self.records().and_then(|all| {
-            let (now, is_quiet) = (Tree::at(path), self.is_quiet(path));
+        let recorded = self.records_for(path).and_then(|all| {
+            let (now, seen) = (Tree::at(path), self.seen(path));
             let own = all.iter().filter(|it| it.path == path);
-            let next = |old| Some((old, self.next(old, &now, look, (is_quiet, stays_open))?));
+            let next = |old| Some((old, self.next(old, &now, look, (&seen, stays_open))?));
             let news = Vec::from_iter(own.filter_map(next));
 
             self.change(|all| {
@@ -196,11 +278,11 @@ impl KeptPaths {
         old: &Kept,
         now: &Tree,
         look: Look,
-        (is_quiet, stays_open): (bool, bool),
+        (seen, stays_open): (&Seen, bool),
     ) -> Option<Kept> {
         if !old.is_in_place() {
             // What is known of the last writes has to outlast this daemon.
-            let is_open = old.is_open && !is_quiet;
+            let is_open = old.is_open && !seen.is_quiet;
             return Some(Kept {
                 is_open,
                 ..old.clone()
@@ -211,10 +293,12 @@ impl KeptPaths {
         let is_worth = match look {
             _ if old.is_open != stays_open => true,
             Look::Thorough => true,
-            Look::Passing if !last.is_written() => !is_quiet || last.entries <= MAX_PASSING_ENTRIES,
+            Look::Passing if !last.is_written() => {
+                !seen.is_quiet || last.entries <= MAX_PASSING_ENTRIES
+            }
             Look::Passing => last.entries <= MAX_PASSING_ENTRIES && last.has_news(now),
         };
-        if !is_worth || old.harm(now, is_quiet).is_some() {
+        if !is_worth || old.harm(now, seen).is_some() {
             return None;
         }
 
@@ -229,8 +313,11 @@ impl KeptPaths {
     /// Lists a path after it is watched, so that no write falls between the two.
     fn list(&self, path: &Path, last: &Listing, by_tasks: bool, stays_open: bool) -> Listing {
         if !stays_open {
-            return last.next(&Tree::at(path), by_tasks);
+            let listing = last.next(&Tree::at(path), by_tasks);
+            self.watch_edits(path, &listing);
+            return listing;
         }
+        self.edits.lock().forget(path);
         let before = Tree::at(path);
         self.writes.lock().watch(path, &before.scan().directories);
         last.next(&Tree::at(path), by_tasks)
@@ -239,7 +326,8 @@ impl KeptPaths {
     /// Returns the reason why the path of a record lacks its files, unless a person has accepted that.
     fn loss_of(&self, record: &Kept, all: &[Kept]) -> Option<String> {
         let path = &record.path;
-        let (loss, acceptance) = (record.loss(all, self.is_quiet(path)), acceptance(path));
+        let loss = record.loss(all, &self.seen(path), self.is_used(path));
+        let acceptance = acceptance(path);
         if !acceptance.exists() || marker(path).exists() || !path.exists() {
             return loss;
         }
@@ -253,7 +341,7 @@ impl KeptPaths {
 
     /// Returns the reason why a path lacks the files that services have had in it.
     pub(crate) fn loss(&self, path: &Path) -> Option<String> {
-        match self.records() {
+        match self.records_for(path) {
             Ok(all) => self.loss_of(all.iter().rfind(|it| it.path == path)?, &all),
             Err(error) => Some(error.to_string()),
         }
@@ -287,7 +375,7 @@ impl KeptPaths {
 
     /// Holds a task back whose service has had files in this path.
     pub(crate) fn check(&self, service: ServiceId, path: &Path) -> Result<()> {
-        let all = self.records()?;
+        let all = self.records_for(path)?;
         let own = all.iter().find(|it| it.is_of(service, path));
         // A service that was removed and created again has another ID. It may begin anew, but not beneath a disk.
         let earlier = || all.iter().rfind(|it| it.path == path);
@@ -305,8 +393,9 @@ impl KeptPaths {
     pub(crate) fn note(&self, writer: Writer, path: &Path) -> Result<()> {
         let checked = identity(path);
         self.check(writer.service, path)?;
-        let (all, now, is_quiet) = (self.records()?, Tree::at(path), self.is_quiet(path));
-        let is_whole = |it: &&Kept| it.path == path && it.harm(&now, is_quiet).is_none();
+        self.open_around(path)?;
+        let (all, now, seen) = (self.records()?, Tree::at(path), self.seen(path));
+        let is_whole = |it: &&Kept| it.path == path && it.harm(&now, &seen).is_none();
         let is_moved = |it: &&Kept| {
             it.path != path && (it.identity == identity(path) || it.listing.is_copied_to(&now))
         };
@@ -320,7 +409,7 @@ impl KeptPaths {
             ..Kept::new(
                 writer,
                 path,
-                self.list(path, &last, by_tasks, true).at_start(),
+                self.list(path, &last, by_tasks, true).at_start(&now),
             )
         };
         if new.identity != checked {
@@ -345,6 +434,17 @@ impl KeptPaths {
         })
     }
 
+    /// Notes that tasks can write to the paths within and around this one.
+    fn open_around(&self, path: &Path) -> Result<()> {
+        let all = self.records()?;
+        let closed = all.iter().filter(|it| !it.is_open && it.path != path);
+        let around = closed.filter(|it| overlap(&it.path, path) && it.is_in_place());
+        for other in BTreeSet::from_iter(around.map(|it| &it.path)) {
+            self.look(other, Look::Thorough, true);
+        }
+        Ok(())
+    }
+
     /// Checks and records the paths of a prepared task again, since it may have waited long for its start.
     pub(crate) async fn confirm(
         self: Arc<Self>,
@@ -366,6 +466,7 @@ impl KeptPaths {
 
     fn begin_anew(&self, path: &Path, judge: impl FnOnce(Listing) -> Listing) -> Result<()> {
         let listing = judge(Listing::default().next(&Tree::at(path), false));
+        self.watch_edits(path, &listing);
         self.change(|all| {
             for record in all.iter_mut().filter(|it| it.path == path) {
                 *record = Kept::new(record.writer.clone(), path, listing.clone());

@@ -1,23 +1,24 @@
 //! What a node knows of one path, and why it lacks the files of its tasks. All calls block.
 
 use super::listing::{Listing, has_only_placeholders, is_seed};
-use super::tree::{Identity, Tree, identity, is_same};
+use super::tree::{COMPOSE_FILES, Identity, Tree, identity, is_same};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use wsw_api::ServiceId;
 
 /// Directory in a path that waits for its files from a backup, and that cannot be replaced as a whole.
 pub(crate) const RESTORING: &str = ".wsw-restoring";
-/// Files by which the directory of a project is known.
-const OF_PROJECTS: [&str; 5] = [
-    ".git",
-    "compose.yaml",
-    "compose.yml",
-    "docker-compose.yaml",
-    "docker-compose.yml",
-];
+
+/// What the kernel has told of a path since its listing.
+#[derive(Debug, Default)]
+pub(super) struct Seen {
+    /// Nothing was written.
+    pub is_quiet: bool,
+    pub edited: BTreeSet<String>,
+}
 
 /// A service that writes to paths.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,8 +122,8 @@ impl Kept {
         self.path.try_exists().is_ok_and(|exists| !exists)
     }
 
-    /// Says what has become of the files of tasks. `is_quiet` says that nothing was written since the listing.
-    pub fn harm(&self, now: &Tree, is_quiet: bool) -> Option<String> {
+    /// Says what has become of the files of tasks.
+    pub fn harm(&self, now: &Tree, seen: &Seen) -> Option<String> {
         // An empty directory is a person's wish to begin anew, or a queue that tasks have worked off.
         if self.is_gone() || is_empty(&self.path) {
             return None;
@@ -132,11 +133,11 @@ impl Kept {
         let is_new = differs(self.identity, &self.path);
         let is_of_new_project = || {
             (self.path.parent()).is_some_and(|it| differs(self.parent, it))
-                || OF_PROJECTS.iter().any(|it| self.path.join(it).exists())
+                || (COMPOSE_FILES.iter().chain(&[".git"])).any(|it| self.path.join(it).exists())
         };
         let (replaced, may_lack_writes) = (
             "a new clone of the project, or another copy, has replaced it",
-            self.is_open && !is_quiet,
+            self.is_open && !seen.is_quiet,
         );
         let unseen = || format!("{replaced} while tasks may have written to it");
         if is_new && is_of_new_project() {
@@ -147,8 +148,8 @@ impl Kept {
             };
         }
 
-        let by_tasks = self.is_open && !is_new;
-        match self.listing.overwritten(now, by_tasks) {
+        let by_tasks = (self.is_open || now.is_shared()) && !is_new;
+        match self.listing.overwritten(now, by_tasks, &seen.edited) {
             Some("") => Some("another file has overwritten it".to_owned()),
             Some(name) => Some(format!("another file has overwritten {name}")),
             None if is_new && may_lack_writes && self.path.is_dir() && is_seed(now) => {
@@ -160,7 +161,7 @@ impl Kept {
     }
 
     /// Returns the reason why the files are not there. `all` are the records of the node.
-    pub fn loss(&self, all: &[Self], is_quiet: bool) -> Option<String> {
+    pub fn loss(&self, all: &[Self], seen: &Seen, is_used: bool) -> Option<String> {
         let marker = marker(&self.path);
         if marker.exists() {
             return Some(format!(
@@ -177,9 +178,15 @@ impl Kept {
                 disk.display()
             ));
         }
-        if let Some(harm) = self.harm(&Tree::at(&self.path), is_quiet) {
+        if let Some(harm) = self.harm(&Tree::at(&self.path), seen) {
+            let advice = match is_used {
+                true => {
+                    "A task that still runs may have the only copy, so save its files with `wsw service exec` first. Then stop the service, and put them back"
+                }
+                false => "Put its files back",
+            };
             return Some(format!(
-                "{harm}. A task that still runs may have the only copy, so save its files with `wsw service exec` first. Then stop the service, and put them back. If it waits even then, or to start on what is there, create the empty file {}",
+                "{harm}. {advice}. If it waits even then, or to start on what is there, create the empty file {}",
                 acceptance(&self.path).display()
             ));
         }
@@ -211,7 +218,7 @@ mod tests {
         let path = directory.path().join("db");
         fs::create_dir(&path).unwrap();
         let kept = Kept::new(Writer::default(), &path, Listing::default());
-        let loss = |kept: &Kept| kept.loss(&[], true).unwrap_or_default();
+        let loss = |kept: &Kept| kept.loss(&[], &Seen::default(), false).unwrap_or_default();
         assert_eq!(loss(&kept), "");
 
         let unmounted = Kept {

@@ -7,6 +7,10 @@ use std::process::Command;
 const ROWS: &str = "head -c 400 /dev/urandom | cat - /dev/zero | head -c 500";
 const CLONE: &str = "mv shop old-$$ && git clone -q origin shop";
 
+fn database(bytes: usize) -> String {
+    format!("(printf 'SQLite format 3\\0'; head -c {bytes} /dev/urandom)")
+}
+
 /// A clone of a repository, of which a service mounts one path.
 struct Shop {
     top: tempfile::TempDir,
@@ -69,25 +73,15 @@ impl Shop {
         self.look();
     }
 
-    /// Writes the header of a database of SQLite, with its counter of changes.
-    fn write_database(&self, name: &str, changes: u32, bytes: usize) {
-        let mut content = [
-            b"SQLite format 3\0".as_slice(),
-            &[0; 8],
-            &changes.to_be_bytes(),
-        ]
-        .concat();
-        content.resize(bytes, 0);
-        fs::write(self.top.path().join("shop").join(name), content).unwrap();
-        self.run("true");
-        if self.kept.is_used(&self.path) {
-            self.look();
-        }
+    /// Writes the header of a database of SQLite.
+    fn write_database(&self, name: &str, bytes: usize) {
+        self.run(&format!("{} >shop/{name}", database(bytes)));
+        self.look();
     }
 
     fn stop(&self) {
         self.kept.used.lock().clear();
-        self.kept.look(&self.path, Look::Thorough, false);
+        self.kept.look_around(&self.path);
     }
 
     fn age(&self) {
@@ -199,7 +193,7 @@ fn a_copy_of_the_seed_is_no_data_even_without_git() {
 #[test]
 fn a_database_is_missed_among_newer_files_and_after_its_commit() {
     let shop = Shop::running("db");
-    shop.write_database("db/app.db", 1, 500);
+    shop.write_database("db/app.db", 500);
     shop.run("cd shop; git -c user.name=a -c user.email=a@b commit -qam wip");
     shop.run("cd shop/db; seq 50 | xargs touch");
     shop.stop();
@@ -207,28 +201,114 @@ fn a_database_is_missed_among_newer_files_and_after_its_commit() {
     assert!(shop.waits());
 }
 
+/// Returns a stopped service with a database, and a larger seed for it.
+fn stopped_database() -> Shop {
+    let shop = Shop::running("db");
+    shop.run(&format!("rm -rf shop/.git; {} >seed", database(8_192)));
+    shop.write_database("db/rows", 4_096);
+    shop.run("cd shop/db; seq 9999 | tee rows-wal app.log >upload");
+    shop.stop();
+    shop.age();
+    shop
+}
+
 #[test]
-fn a_database_may_lose_its_companions_and_shrink_but_not_go_back_or_vanish() {
-    let stopped = || {
+fn a_stopped_database_may_be_edited_and_lose_its_companions() {
+    for restarts in [false, true] {
+        let mut shop = stopped_database();
+        if restarts {
+            shop.restart_daemon();
+            shop.kept.watch_closed();
+        }
+        shop.run("cd shop/db; rm rows-wal app.log; exec 3<>rows; head -c 99 <&3 >/dev/null; echo row >&3");
+        assert!(!shop.waits());
+        shop.run("cp seed shop/db/rows");
+        assert!(shop.waits());
+    }
+}
+
+#[test]
+fn a_stopped_database_is_not_overwritten_or_deleted() {
+    for script in [
+        "cp seed shop/db/rows",
+        "cp -a seed shop/db/rows",
+        "cp seed new; mv new shop/db/rows",
+        "cat shop/db/rows >backup; cat seed >shop/db/rows; cat shop/db/rows >backup",
+        "rm shop/db/rows",
+    ] {
+        let mut shop = stopped_database();
+        shop.run(script);
+        assert!(shop.waits(), "{script}");
+        shop.restart_daemon();
+        assert!(shop.waits(), "{script}, for a new daemon");
+    }
+}
+
+#[test]
+fn a_text_may_be_edited_but_not_exchanged() {
+    for (script, waits) in [
+        ("sed -i s/^7$/seven/ shop/db/rows", false),
+        ("seq 1000 2000 >>shop/db/rows", false),
+        ("seq 1000 2000 >shop/db/rows", true),
+        ("echo >shop/compose.yaml; seq 200 >shop/db/rows", true),
+    ] {
         let shop = Shop::running("db");
-        shop.write_database("db/rows", 50, 4_096);
-        shop.run("cd shop/db; seq 9999 | tee rows-wal app.log >upload");
+        shop.run("seq 100 >shop/db/rows");
         shop.stop();
-        shop.age();
-        shop
-    };
-    let shop = stopped();
-    shop.run("rm shop/db/rows-wal shop/db/app.log");
-    shop.write_database("db/rows", 51, 1_024);
+        shop.run(script);
+        assert_eq!(shop.waits(), waits, "{script}");
+    }
+}
+
+#[test]
+fn a_copy_beside_a_task_is_told_from_its_own_compaction() {
+    let replace = "cp seed new; mv new shop/db/rows";
+    for (script, waits) in [
+        (replace.to_owned(), false),
+        (format!("echo >shop/compose.yaml; {replace}"), true),
+        ("cp -a seed shop/db/rows".to_owned(), true),
+    ] {
+        let shop = stopped_database();
+        shop.start();
+        shop.run(&script);
+        assert_eq!(shop.waits(), waits, "{script}");
+    }
+
+    // A dump is replaced all the time.
+    let shop = Shop::running("db");
+    shop.write("db/dump");
+    shop.run(&format!(
+        "echo >shop/compose.yaml; {ROWS} >new; mv new shop/db/dump"
+    ));
     assert!(!shop.waits());
+}
 
-    let shop = stopped();
-    shop.write_database("db/rows", 3, 8_192);
-    assert!(shop.waits());
+#[test]
+fn a_task_with_the_only_copy_is_reported_and_remembered() {
+    let shop = stopped_database();
+    shop.start();
+    let held = fs::File::options().write(true).open(shop.path.join("rows"));
+    let held = held.unwrap();
+    shop.run("cp seed new; mv new shop/db/rows");
+    shop.kept.note_losses();
+    assert!(shop.kept.warnings()[0].problem.contains("the only copy"));
 
-    let shop = stopped();
-    shop.run("rm shop/db/rows");
+    drop(held);
+    shop.stop();
     assert!(shop.waits());
+    assert!(!shop.kept.loss(&shop.path).unwrap().contains("still runs"));
+}
+
+#[test]
+fn a_task_of_the_directory_above_may_replace_the_files() {
+    let mut shop = stopped_database();
+    let inner = shop.path.clone();
+    shop.path.pop();
+    shop.start();
+    shop.run("cp seed shop/db/rows");
+    shop.stop();
+    shop.path = inner;
+    assert!(!shop.waits());
 }
 
 #[test]

@@ -19,6 +19,25 @@ const MAX_LISTED: usize = 10_000;
 const SAMPLE_BYTES: u64 = 256 << 10;
 /// Size of an index of Git with about half a million files.
 const MAX_INDEX_BYTES: u64 = 64 << 20;
+/// Types of the file systems that other nodes can write to, in `statfs(2)`.
+const SHARED: [u32; 9] = [
+    0x0000_6969, // NFS
+    0xff53_4d42, // CIFS
+    0xfe53_4d42, // SMB 2
+    0x00c3_6400, // Ceph
+    0x6573_5546, // FUSE, such as GlusterFS
+    0x0102_1997, // 9P
+    0x7461_636f, // OCFS2
+    0x0116_1970, // GFS2
+    0x0bd0_0bd0, // Lustre
+];
+/// Files by which the directory of a project is known, beside that of Git.
+pub(super) const COMPOSE_FILES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
 
 /// Inode and time of birth, which tell a file or directory from another one in its place.
 pub(crate) type Identity = (u64, Option<SystemTime>);
@@ -67,8 +86,8 @@ impl Stamp {
 pub(super) struct Sample {
     digest: [u32; 2],
     pub is_binary: bool,
-    /// The counter of changes, if it is a database of SQLite.
-    pub changes: Option<u32>,
+    #[serde(default)]
+    pub is_sqlite: bool,
 }
 
 /// The uppermost entries below a directory. A path that is a file has that file, under the empty name.
@@ -93,6 +112,7 @@ pub(super) struct Tree {
     path: PathBuf,
     scan: OnceCell<Scan>,
     checkout: OnceCell<BTreeSet<GitStamp>>,
+    project_changed: OnceCell<Option<SystemTime>>,
 }
 
 impl Tree {
@@ -101,16 +121,50 @@ impl Tree {
             path: path.canonicalize().unwrap_or_else(|_| path.to_owned()),
             scan: OnceCell::new(),
             checkout: OnceCell::new(),
+            project_changed: OnceCell::new(),
         }
     }
 
-    pub fn stamp(&self, name: &str) -> Option<Stamp> {
+    /// True if tasks of other nodes may have the path too.
+    pub fn is_shared(&self) -> bool {
+        rustix::fs::statfs(&self.path).is_ok_and(|it| SHARED.contains(&(it.f_type as u32)))
+    }
+
+    fn status(&self, name: &str) -> Option<fs::Metadata> {
         let status = match name {
             "" => self.path.metadata(),
             _ => self.path.join(name).symlink_metadata(),
         };
-        let file = status.ok().filter(fs::Metadata::is_file)?;
-        Some(Stamp::of(&file))
+        status.ok().filter(fs::Metadata::is_file)
+    }
+
+    pub fn stamp(&self, name: &str) -> Option<Stamp> {
+        self.status(name).as_ref().map(Stamp::of)
+    }
+
+    /// Returns the time of a file's last change, which no program can choose.
+    pub fn changed(&self, name: &str) -> Option<SystemTime> {
+        changed(&self.status(name)?)
+    }
+
+    /// Returns that time for the Compose file above the path, unless Git has written the file.
+    pub fn project_changed(&self) -> Option<SystemTime> {
+        *self.project_changed.get_or_init(|| {
+            let above = self.path.ancestors().skip(1);
+            let mut files = above.flat_map(|top| COMPOSE_FILES.map(|it| top.join(it)));
+            let status = files.find_map(|it| it.metadata().ok())?;
+            changed(&status).filter(|_| !self.is_checked_out(&Stamp::of(&status)))
+        })
+    }
+
+    /// Returns the checksums of the words at both ends of a text.
+    pub fn words(&self, name: &str, stamp: &Stamp) -> BTreeSet<u32> {
+        let content = self.read_ends(name, stamp.bytes).unwrap_or_default();
+        let words = content.split(|it| it.is_ascii() && !it.is_ascii_alphanumeric());
+        words
+            .filter(|it| !it.is_empty())
+            .map(crc32fast::hash)
+            .collect()
     }
 
     /// A file that cannot be read is known by its size alone.
@@ -121,7 +175,7 @@ impl Tree {
         Sample {
             digest: [word(&digest, 0), word(&digest, 1)],
             is_binary: content.contains(&0),
-            changes: (content.starts_with(b"SQLite format 3\0")).then(|| word(&content, 6)),
+            is_sqlite: content.starts_with(b"SQLite format 3\0"),
         }
     }
 
@@ -180,6 +234,11 @@ impl Tree {
         let read = || git_stamps(&read_git_index(&self.path).unwrap_or_default());
         self.checkout.get_or_init(read).contains(&own)
     }
+}
+
+fn changed(status: &fs::Metadata) -> Option<SystemTime> {
+    let seconds = status.ctime().try_into().ok()?;
+    UNIX_EPOCH.checked_add(Duration::new(seconds, status.ctime_nsec().try_into().ok()?))
 }
 
 /// Returns one of the big-endian words that the bytes consist of.
