@@ -273,7 +273,7 @@ impl Volumes {
         };
 
         // A volume that has moved has this version. A rollback leaves what the tasks of the failed one have changed.
-        let mut merge = follower.merge(&new)?;
+        let merge = follower.merge(&new)?;
         let is_rollback = record.earlier.contains(&wanted.image);
         let is_lenient = merge.lacks_base || is_rollback;
         if let Some(name) = merge.conflicts.first().filter(|_| !is_lenient) {
@@ -283,8 +283,14 @@ impl Volumes {
         }
 
         // The client could not ask this node, or it would have stopped the release.
-        if merge.is_doubtful && !is_rollback {
-            merge.removed.clear();
+        if let Some(name) = merge
+            .removed
+            .first()
+            .filter(|_| merge.is_doubtful && !is_rollback)
+        {
+            return Err(io::Error::other(format!(
+                "the project lacks files that were not in Git, such as {name}; deploy again while this node is online"
+            )));
         }
 
         let changed = merge.written.iter().chain(&merge.removed);
@@ -408,8 +414,9 @@ mod tests {
     fn another_checkout_removes_no_files_that_were_not_in_git() {
         let shop = Shop::new();
         shop.start("web", "local", &["photo"]).unwrap();
-        shop.start("web", "2", &[".keep"]).unwrap();
-        assert_eq!(shop.show(), ".keep=2 photo=local");
+        let refusal = shop.start("web", "2", &[".keep"]).unwrap_err();
+        assert!(refusal.to_string().contains("such as photo"), "{refusal}");
+        assert_eq!(shop.show(), "photo=local");
     }
 
     #[test]

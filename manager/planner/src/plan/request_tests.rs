@@ -104,6 +104,19 @@ fn version_that_fails_requests_is_rolled_back_in_its_first_stage() {
 }
 
 #[test]
+fn update_that_pauses_for_its_requests_keeps_a_good_task() {
+    let mut site = Site::new(&[]);
+    site.world.update(site.id, |spec| {
+        let update = spec.update.get_or_insert_default();
+        (update.failure_action, update.parallelism) = (FailureAction::Pause, 0);
+    });
+    site.update(|_, _| [0, 1_000]);
+    pass(&mut site.world, 600);
+    assert_eq!(status(&site.world, site.id).state, UpdateState::Paused);
+    assert_eq!(running(&site.world, site.id), (3, 1));
+}
+
+#[test]
 fn every_routed_service_is_judged_unless_that_is_turned_off() {
     for (limit, is_judged) in [(None, true), (Some("60%"), false), (Some("off"), false)] {
         let mut site = Site::new(&Vec::from_iter(limit.map(|it| (UPDATE_MAX_ERRORS, it))));

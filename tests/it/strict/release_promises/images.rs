@@ -7,7 +7,8 @@ use wsw_test_support::corrupt::Mutator;
 
 for_each_kind!(
     task_runs_on_while_its_image_crosses_a_slow_link,
-    missing_image_changes_nothing_and_prepare_deploys_nothing
+    missing_image_changes_nothing_and_prepare_deploys_nothing,
+    prepare_fails_for_a_node_that_is_down_and_an_image_without_a_grant
 );
 
 /// Writes the context of an image that runs for ever, and has a file that cannot be compressed.
@@ -92,4 +93,35 @@ volumes: {{rows: {{}}}}"
         (tasks(), site.releases()),
         (before, "1 complete, 2 rolled back".into())
     );
+}
+
+fn prepare_fails_for_a_node_that_is_down_and_an_image_without_a_grant(kind: Kind) {
+    let (site, project) = (Site::of(2, kind), Project::new(""));
+    let write = |image: &str| {
+        project.compose(&format!(
+            "services:
+  db: {{{image}, volumes: ['rows:/data'], deploy: {{<<: *fast, placement: {{constraints: [node.role==worker]}}}}}}
+volumes: {{rows: {{}}}}"
+        ));
+    };
+    let prepare = || run(&mut project.command(&site, "--prepare")).failed();
+    let built = format!("build: ., platform: '{}'", platform(kind));
+    write_context(&project, kind, 1);
+    write(&built);
+    project.deploy(&site).ok();
+
+    site.cluster.set_heartbeat("1s");
+    site.net.isolate(1);
+    (site.cluster).wait_state(&site.cluster.workers[0].id(), "down");
+    write_context(&project, kind, 2);
+    let failure = prepare();
+    assert!(failure.contains("is down"), "{failure}");
+
+    for stack in ["app", "other"] {
+        (site.line(&format!("stack grant {stack} --host {stack}.test"))).ok();
+    }
+    write("image: 'other-db:1'");
+    let refusal = prepare();
+    assert!(refusal.contains("wsw stack grant app"), "{refusal}");
+    assert_eq!(site.releases(), "1 complete");
 }

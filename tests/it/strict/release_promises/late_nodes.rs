@@ -2,9 +2,12 @@
 
 use crate::harness::gateway::{Kind, Site};
 use crate::harness::project::Project;
-use crate::harness::{for_each_kind, until_value};
+use crate::harness::{for_each_kind, run, until_value};
 
-for_each_kind!(offline_node_is_pending_and_goes_back_alone);
+for_each_kind!(
+    offline_node_is_pending_and_goes_back_alone,
+    release_whose_files_a_returning_node_refuses_is_not_complete
+);
 
 fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
     let (site, project) = (Site::of(2, kind), Project::new(""));
@@ -50,4 +53,38 @@ fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
     write(&format!("{good}, environment: [V=3]"));
     project.deploy(&site).ok();
     site.wait_release("3 complete");
+}
+
+fn release_whose_files_a_returning_node_refuses_is_not_complete(kind: Kind) {
+    let (site, project) = (Site::of(2, kind), Project::new(""));
+    kind.load(&site.cluster);
+    let works = match kind {
+        Kind::Container => "image: eon01/infinite, stop_signal: SIGKILL",
+        Kind::Wasm => "image: files, command: wait",
+    };
+    let settings =
+        "{placement: {constraints: [node.role==worker]}, restart_policy: {delay: 100ms}}";
+    project.compose(&format!(
+        "services: {{till: {{{works}, volumes: ['./photos:/photos'], deploy: {settings}}}}}"
+    ));
+    let photos = ["photos/a", "photos/b", "photos/c"].map(|it| project.write(it, "photo"));
+    run(&mut project.over_ssh(&site, "--yes")).ok();
+
+    let worker = &site.cluster.workers[0];
+    site.cluster.set_heartbeat("1s");
+    site.net.isolate(1);
+    site.cluster.wait_state(&worker.id(), "down");
+    site.cluster.set_heartbeat("10s");
+    photos[1..]
+        .iter()
+        .for_each(|it| std::fs::remove_file(it).unwrap());
+    run(&mut project.over_ssh(&site, "--yes")).ok();
+    site.wait_release("2 pending");
+
+    site.net.heal();
+    site.wait_release("2 partly rolled back");
+    site.wait_running("app_till", 1);
+    let volume = site.line("volume ls --cluster -q").ok();
+    let kept = std::fs::read_dir(worker.volume(volume.trim()));
+    assert_eq!(kept.unwrap().count(), 3);
 }
