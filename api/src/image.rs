@@ -231,6 +231,10 @@ pub fn policy_refusal(policy: &str) -> String {
     )
 }
 
+/// Field of the configuration of an image that a source has built: a digest of all that went into the build. It is
+/// the same on each node, although the image is not.
+pub const RECIPE: &str = "wsw.recipe";
+
 /// Target of an image name, on this node or at a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImageDescriptor {

@@ -77,6 +77,10 @@ pub trait ImageStore: Send + Sync + 'static {
     async fn image_volumes(&self, lookup: &Lookup) -> Result<Vec<String>> {
         Ok(self.image(lookup.reference()).await?.volumes)
     }
+    /// True if sources have built the images with these digests from the same inputs, and the swarm has both.
+    async fn images_are_alike(&self, _new: &str, _earlier: &str) -> bool {
+        false
+    }
     /// Lets a second node copy an image that is at no registry. Returns a warning if that fails.
     async fn image_spread(&self, _reference: &str, _platforms: &[Platform]) -> Option<String> {
         None

@@ -293,6 +293,11 @@ impl ImageStore for DaemonBackend {
         self.store().declared_volumes(reference, auth).await
     }
 
+    async fn images_are_alike(&self, new: &str, earlier: &str) -> bool {
+        let recipes = self.store().recipes(new).await;
+        recipes.is_some() && recipes == self.store().recipes(earlier).await
+    }
+
     async fn image_spread(&self, reference: &str, platforms: &[Platform]) -> Option<String> {
         let here = self.store().of_task(reference).ok();
         here.filter(|image| image.is_local() && reference.contains('@'))?;

@@ -114,6 +114,35 @@ fn assert_order(node: &Node, commits: &[String]) -> Vec<usize> {
     places
 }
 
+fn new_leader_replaces_only_what_a_commit_changes(kind: Kind) {
+    require!(Root, Program("git"));
+    let repository = Repository::new();
+    let compose = match kind {
+        Kind::Container => project(kind, &repository),
+        Kind::Wasm => project(kind, &repository).replace("../page:/page", "../pages:/pages"),
+    };
+    if kind == Kind::Container {
+        let built = "FROM eon01/infinite AS built\nCOPY page /\nRUN head -c 8 /dev/urandom >>/page";
+        let dockerfile = format!("{built}\nFROM eon01/infinite\nCOPY --from=built /page /www/");
+        repository.write("Dockerfile", dockerfile);
+    }
+    let page = |text| [("page", text), ("pages/page", text)];
+    repository.write("deploy/compose.yaml", compose);
+    repository.commit(&page("one"));
+    let (mut managers, _server, _net) = three_managers(&repository);
+    let other = replace_leader(&mut managers);
+    let node = &managers.nodes[other];
+
+    repository.commit(&[("README", "words")]);
+    node.line("source sync app").ok();
+    assert_eq!(node.releases(), "1 complete");
+    repository.commit(&page("two"));
+    node.line("source sync app").ok();
+    assert_eq!(node.releases(), "1 complete, 2 complete");
+}
+
+crate::harness::for_each_kind!(new_leader_replaces_only_what_a_commit_changes);
+
 mod long {
     use super::*;
 

@@ -37,3 +37,21 @@ fn sha256_is_deployed_and_lfs_pointers_are_refused(kind: Kind) {
     assert!(refused.contains("page is kept in Git LFS"), "{refused}");
     wait_page(&site, "one");
 }
+
+#[test]
+fn default_branch_is_followed_to_its_next_commit_and_its_next_name() {
+    require!(Program("git"));
+    let (site, repository) = (Site::of(1, Kind::Wasm), Repository::new());
+    let server = GitServer::on(repository.directory(), site.addr(), 9418);
+    grant(&site);
+    let compose = project(Kind::Wasm, &repository);
+    repository.commit(&[("deploy/compose.yaml", &compose), ("page", "one")]);
+    let address = server.url("#:deploy");
+    (site.line(&format!("source add --interval 1s app {address}"))).ok();
+    site.wait_source(&repository.commit(&[("page", "two")]), "current");
+
+    repository.git("checkout -q -b next");
+    repository.commit(&[("page", "three")]);
+    site.line("source sync app").ok();
+    wait_page(&site, "three");
+}

@@ -293,6 +293,20 @@ pub(crate) async fn commit(git: Git<'_>, order: Order) -> Result<String, Error> 
     })
 }
 
+/// Returns the full name and the commit of the default branch. The server lists all its references for this.
+pub(crate) async fn default_branch(git: Git<'_>) -> Result<Option<(String, String)>, Error> {
+    let listed = list(git, "HEAD", &["--symref"]).await?;
+    let branch = (listed.lines()).find_map(|it| it.strip_prefix("ref: ")?.strip_suffix("\tHEAD"));
+    let branch = branch.filter(|it| it.starts_with("refs/heads/"));
+    Ok((branch.map(str::to_owned)).zip(find_commit(&listed, "HEAD", TAGS_FIRST)))
+}
+
+/// Returns the commit of a branch with this full name.
+pub(crate) async fn commit_of_branch(git: Git<'_>, name: &str) -> Result<Option<String>, Error> {
+    let listed = list(git, name, &["--heads"]).await?;
+    Ok(find_commit(&listed, name, BRANCHES_FIRST))
+}
+
 /// Returns the lines of `git ls-remote` for a reference.
 async fn list(git: Git<'_>, reference: &str, flags: &[&str]) -> Result<String, Error> {
     let repository = git.repository;

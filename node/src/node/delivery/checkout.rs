@@ -3,6 +3,7 @@
 //! Invariants: a private key is in memory only. A checkout can be read by the user of `wsw deploy` alone, who
 //! cannot change it.
 
+use super::default_branch::DefaultBranch;
 use crate::node::Node;
 use crate::node::build::git::{self, Git};
 use crate::node::build::ssh::Ssh;
@@ -64,10 +65,12 @@ impl Remote {
         }
     }
 
-    pub(super) async fn commit(&self) -> Result<String, String> {
-        git::commit(self.git(), git::BRANCHES_FIRST)
-            .await
-            .map_err(|error| error.to_string())
+    pub(super) async fn commit(&self, default: &DefaultBranch) -> Result<String, String> {
+        let commit = match self.repository.reference.as_str() {
+            "" => default.commit(self.git()).await,
+            _ => git::commit(self.git(), git::BRANCHES_FIRST).await,
+        };
+        commit.map_err(|error| error.to_string())
     }
 
     /// The keys of its SSH server, also those that a request has added.

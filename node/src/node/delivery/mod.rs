@@ -9,6 +9,7 @@
 
 mod checkout;
 mod child;
+mod default_branch;
 mod images;
 mod log;
 mod source;

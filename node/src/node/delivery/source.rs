@@ -5,6 +5,7 @@
 //! former leader got is never deployed.
 
 use super::checkout::{Checkout, Remote};
+use super::default_branch::DefaultBranch;
 use super::log::Log;
 use super::{CHANGE_INTERVAL, Shared, child};
 use std::sync::Arc;
@@ -28,6 +29,7 @@ struct Task {
     shared: Arc<Shared>,
     stack: String,
     id: SourceId,
+    default_branch: DefaultBranch,
 }
 
 enum Round {
@@ -52,7 +54,13 @@ pub(super) async fn follow(
     (stack, id): (String, SourceId),
     hint: Arc<Notify>,
 ) {
-    let (task, mut failures, mut retry_at) = (Task { shared, stack, id }, 0, Instant::now());
+    let task = Task {
+        shared,
+        stack,
+        id,
+        default_branch: DefaultBranch::default(),
+    };
+    let (mut failures, mut retry_at) = (0, Instant::now());
     loop {
         let begun = Instant::now();
         let result = Box::pin(task.round(begun >= retry_at)).await;
@@ -144,7 +152,11 @@ impl Task {
                 // A build that hangs must not keep its correction out.
                 let is_outdated =
                     |commit| commit != attempt.commit && !has_release(&manager.store());
-                if remote.commit().await.is_ok_and(is_outdated) {
+                if remote
+                    .commit(&self.default_branch)
+                    .await
+                    .is_ok_and(is_outdated)
+                {
                     break;
                 }
             }
@@ -162,9 +174,12 @@ impl Task {
     async fn ask(&self) -> Result<(Arc<Source>, Remote, String), Postponed> {
         let _permit = self.shared.requests.acquire().await;
         let source = self.source(&self.shared.manager.store())?;
+        if source.request.is_some() {
+            self.default_branch.forget();
+        }
         let remote = Remote::new(&self.shared.manager.store(), &source);
         let commit = match &remote {
-            Ok(remote) => remote.commit().await,
+            Ok(remote) => remote.commit(&self.default_branch).await,
             Err(why) => Err(why.clone()),
         };
         let error = commit.as_ref().err().map(|why| wsw_api::volume::cut(why));

@@ -190,7 +190,7 @@ impl Session {
     /// Calculates the key from the content of the sources.
     async fn copy_key(
         &self,
-        state: &State,
+        state: &mut State,
         job: Job,
         origin: &Origin,
         text: &str,
@@ -226,6 +226,20 @@ impl Session {
             }
         };
         key.add(content.as_bytes());
+
+        state.add_to_recipe(&format!(
+            "{selection} {} {}",
+            job.unpacks, job.unpacks_downloads
+        ));
+        match origin {
+            Origin::State(from)
+                if from.has_output && job.inputs.iter().all(|it| it.own_directory.is_none()) =>
+            {
+                state.add_to_recipe(&from.recipe);
+                state.has_output = true;
+            }
+            _ => state.add_to_recipe(&content),
+        }
         Ok((job, key.finish()))
     }
 

@@ -466,7 +466,11 @@ impl Session {
             config.architecture.clone_from(&wanted.architecture);
             config.variant.clone_from(&wanted.variant);
         }
-        let names = self.build.options.names.clone();
+        let options = &self.build.options;
+        if options.rules.as_ref().is_some_and(|it| it.is_unattended) && !options.no_cache {
+            state.record_recipe();
+        }
+        let names = options.names.clone();
         let config = serde_json::to_value(&state.config).map_err(|error| {
             Error::Failed(format!("the configuration cannot be written: {error}"))
         })?;

@@ -156,7 +156,7 @@ impl Session {
 
     async fn run_key(
         &mut self,
-        state: &State,
+        state: &mut State,
         run: &Run,
         line: &CommandLine,
         mounts: &[Mount],
@@ -169,23 +169,39 @@ impl Session {
         if let Some((_, script)) = &line.script {
             hasher.add(script.as_bytes());
         }
+        let (arguments, variables) = (&line.arguments, state.variables());
+        let inputs = (
+            arguments,
+            variables,
+            &line.script,
+            self.network(run),
+            mounts,
+        );
+        state.add_to_recipe(&format!("{inputs:?}"));
+        state.has_output = true;
+
         for mount in mounts {
             hasher.add(format!("{mount:?}").as_bytes());
             if mount.kind != MountKind::Bind {
                 continue;
             }
             match self.origin(&mount.from).await? {
-                Origin::State(from) => hasher.add(from.files_key().as_bytes()),
+                Origin::State(from) => {
+                    hasher.add(from.files_key().as_bytes());
+                    state.add_to_recipe(&from.recipe);
+                }
                 Origin::Directory(directory) => {
                     let source = mount.source.clone();
-                    hasher = blocking(move || {
+                    let content = blocking(move || {
                         let tree = Root::open(&directory)
                             .map_err(|error| files::at("open", "build context", error))?;
-                        let file = files::single(&tree, &source)?;
-                        hasher.add_files(&file, &IgnoreFile::default(), false)?;
-                        Ok(hasher)
+                        let (file, mut content) = (files::single(&tree, &source)?, Hasher::new(""));
+                        content.add_files(&file, &IgnoreFile::default(), false)?;
+                        Ok(content.finish())
                     })
                     .await?;
+                    hasher.add(content.as_bytes());
+                    state.add_to_recipe(&content);
                 }
             }
         }

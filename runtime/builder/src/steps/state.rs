@@ -6,6 +6,7 @@ use crate::files::Hasher;
 use crate::host::{BaseImage, Layer};
 use crate::platform::Platform;
 use std::collections::BTreeMap;
+use wsw_api::image::RECIPE;
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -13,6 +14,10 @@ const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/s
 pub(crate) struct State {
     /// Identifies everything that led here.
     pub key: String,
+    /// The same without what processes have written, so another cache gives it too.
+    pub recipe: String,
+    /// A process or a base image has files here, which may differ for the same recipe.
+    pub has_output: bool,
     pub config: ImageConfig,
     pub layers: Vec<Layer>,
     /// Values of `ARG` that no later `ENV` has replaced.
@@ -54,6 +59,7 @@ impl State {
             ))
         })?;
         config.complete_history(image.layers.len());
+        let recipe = config.other.remove(RECIPE);
         let names = config
             .config
             .env
@@ -61,6 +67,8 @@ impl State {
             .map(|line| split(line).0.to_owned());
         let mut this = Self {
             key,
+            recipe: recipe.map_or(image.digest, |it| it.to_string()),
+            has_output: true,
             positions: names.zip(0..).collect(),
             inherited: config.history.len(),
             config,
@@ -87,8 +95,28 @@ impl State {
         hasher.finish()
     }
 
+    pub(crate) fn add_to_recipe(&mut self, input: &str) {
+        let mut recipe = Hasher::new(&self.recipe);
+        recipe.add(input.as_bytes());
+        self.recipe = recipe.finish();
+    }
+
+    /// Puts the recipe into the finished configuration.
+    pub(crate) fn record_recipe(&mut self) {
+        let ImageConfig {
+            os,
+            architecture,
+            variant,
+            config,
+            ..
+        } = &self.config;
+        self.add_to_recipe(&serde_json::json!([os, architecture, variant, config]).to_string());
+        (self.config.other).insert(RECIPE.into(), self.recipe.clone().into());
+    }
+
     /// Records a step in the history.
     pub(crate) fn advance(&mut self, key: String, text: &str, created: String, is_empty: bool) {
+        self.add_to_recipe(text);
         self.key = key;
         self.config.created.clone_from(&created);
         self.config.history.push(History {

@@ -463,3 +463,28 @@ async fn run_for_a_platform_without_a_node_says_what_it_needs() {
         assert_eq!(said.contains(warning), warns, "{said}");
     }
 }
+
+#[tokio::test]
+async fn recipe_is_the_same_on_each_node_and_follows_the_inputs() {
+    let recipe = async |used: &str, unused: &str, word: &str| {
+        let machine = Machine::start().await;
+        machine.write("used", used);
+        machine.write("unused", unused);
+        let options = Options {
+            rules: Some(wsw_api::access::BuildRules {
+                is_unattended: true,
+                ..Default::default()
+            }),
+            labels: [("word".into(), word.into())].into(),
+            ..Options::default()
+        };
+        let file = "FROM scratch AS first\nCOPY used /\nFROM scratch\nCOPY --from=first / /";
+        let image = machine.build_with(file, options).await.0.unwrap().image;
+        let recipe = &machine.host.image(&image)[wsw_api::image::RECIPE];
+        recipe.as_str().unwrap().to_owned()
+    };
+    let first = recipe("1", "1", "1").await;
+    assert_eq!(recipe("1", "2", "1").await, first);
+    assert_ne!(recipe("2", "1", "1").await, first);
+    assert_ne!(recipe("1", "1", "2").await, first);
+}

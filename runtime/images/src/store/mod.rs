@@ -43,6 +43,7 @@ mod prune;
 mod pull;
 mod pull_counts;
 mod push;
+mod recipes;
 mod save;
 mod shared;
 mod sharing;

@@ -7,6 +7,7 @@
 pub mod data;
 mod images;
 mod prepare;
+mod rebuilt;
 mod trial;
 
 pub use prepare::prepare;
@@ -147,6 +148,7 @@ pub async fn create(mut call: Call) -> Answer {
     let number = release::next_number(&view, &call.name)?;
     let mut doubts = Vec::new();
     let mut warnings = images::add_project_files(&view, &mut request);
+    Box::pin(rebuilt::keep_running(&call, &view, &mut request)).await;
     warnings.extend(images::pin(&call, &view, &mut request, &mut doubts).await?);
     images::pin_mounts(&call, &view, &mut request).await;
     let hints = images::hints(&call, &view, &request, &mut doubts).await;
