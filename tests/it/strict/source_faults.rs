@@ -6,8 +6,8 @@ use crate::harness::git::{GitServer, Repository};
 use crate::harness::inbox::Inbox;
 use crate::harness::project::FAST;
 use crate::harness::{
-    Managers, Net, Node, Prerequisite::Program, Root, WAIT_TIMEOUT, containers, free_tcp_port,
-    require, sized, until_value, within,
+    Managers, Net, Node, Prerequisite::Program, Root, WAIT_TIMEOUT, free_tcp_port, require, sized,
+    until_value, within,
 };
 use std::time::{Duration, Instant};
 
@@ -90,7 +90,7 @@ fn three_managers(repository: &Repository) -> (Managers, GitServer, Net) {
     let net = Net::of(3);
     let managers = Managers::on(&net, 3);
     net.hosts[0].enter_thread();
-    let image = containers::infinite(managers.nodes[0].directory());
+    let image = crate::harness::containers::infinite(managers.nodes[0].directory());
     for node in &managers.nodes {
         node.line(&format!("load -q -i {}", image.display())).ok();
     }
