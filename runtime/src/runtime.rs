@@ -572,6 +572,7 @@ impl Executor for Runtime {
         }
         // Only now all users of volumes are known.
         self.volumes.settle();
+        self.volumes.kept.note_adoption();
         let known = all.iter().map(|adopted| adopted.task).collect();
         self.payloads.sweep(known).await;
         all

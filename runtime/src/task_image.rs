@@ -37,6 +37,29 @@ pub(crate) async fn by_name(
     name: &str,
     auth: Option<RegistryAuth>,
 ) -> Result<Image> {
+    // Not temporary: the pull was retried already, and the task's restart policy decides on the next attempt.
+    find(images, name, auth, Error::NotThere).await
+}
+
+/// The same ahead of any task. A manager has seen an image with a digest, so a failure to get it may pass.
+pub(crate) async fn ahead(
+    images: &Images,
+    name: &str,
+    auth: Option<RegistryAuth>,
+) -> Result<Image> {
+    match name.contains('@') {
+        true => find(images, name, auth, Error::Temporary).await,
+        false => by_name(images, name, auth).await,
+    }
+}
+
+/// `unavailable` makes the error for a registry or a disk that fails.
+async fn find(
+    images: &Images,
+    name: &str,
+    auth: Option<RegistryAuth>,
+    unavailable: fn(String) -> Error,
+) -> Result<Image> {
     let found = images.of_repository(name);
     let settled = found
         .as_ref()
@@ -61,10 +84,12 @@ pub(crate) async fn by_name(
             (Err(error @ (Error::Invalid(_) | Error::Unsupported(_))), Err(_)) => {
                 return Err(error);
             }
-            // Not temporary: the pull was retried already, and the task's restart policy decides on
-            // the next attempt.
             (Err(error), Err(_)) => {
-                return Err(Error::NotThere(format!("No such image: {name} ({error})")));
+                let text = format!("No such image: {name} ({error})");
+                return Err(match error {
+                    Error::Temporary(_) => unavailable(text),
+                    _ => Error::NotThere(text),
+                });
             }
         }
     };

@@ -10,13 +10,16 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::task::AbortOnDropHandle;
 use wsw_api::fetch::{Fetch, FetchKey, FetchProgress};
+use wsw_api::runtime::Error;
 use wsw_api::session::MAX_FETCH_REPORTS;
 use wsw_runtime::Executor;
 
 /// Rows that are fetched at a time.
 const AT_ONCE: usize = 16;
-/// Pause after a failure, for an update that goes on waiting.
+/// Pause after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// Attempts after a failure that may pass, before the leader hears of it and ends the release.
+const SILENT_RETRIES: u32 = 4;
 
 #[derive(Debug)]
 struct Row {
@@ -83,10 +86,13 @@ impl Fetches {
                     .iter()
                     .for_each(|it| it.report(&fetch, &progress))
             };
-            loop {
+            for retries in 0.. {
                 let turn = turns.acquire().await;
                 match executor.fetch(&fetch, &report).await {
                     Ok(()) => return report(FetchProgress::Ready),
+                    Err(error @ Error::Temporary(_)) if retries < SILENT_RETRIES => {
+                        tracing::warn!(service = fetch.key.service, %error, "cannot fetch an image yet");
+                    }
                     Err(error) => report(FetchProgress::Failed(wsw_api::volume::cut(
                         &error.to_string(),
                     ))),

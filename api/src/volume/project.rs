@@ -39,6 +39,10 @@ pub struct Merge {
     pub is_doubtful: bool,
     /// The volume has files of which the node does not know where they came from.
     pub lacks_base: bool,
+    /// Changes that a person has skipped together with a conflict.
+    pub skipped: Vec<String>,
+    /// Conflicts that the last task has started with, as it does in a rollback.
+    pub left: Vec<String>,
 }
 
 impl Merge {

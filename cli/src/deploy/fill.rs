@@ -49,7 +49,7 @@ pub(super) struct Survey<'a> {
     pub warnings: Vec<String>,
     /// Why changes of the project cannot arrive.
     pub conflicts: Vec<String>,
-    /// Copies that stay as they are, and count as having the project's files from now on.
+    /// Copies that keep what stands in the way of the project's files.
     settled: Vec<Copy<'a>>,
 }
 
@@ -99,7 +99,7 @@ pub(super) async fn earlier(session: &Session, stack: &str) -> Result<Earlier, E
 }
 
 /// True for a name such as `shop_data-3fa81c`.
-fn may_be_of_path(stack: &str, volume: &str) -> bool {
+pub(super) fn may_be_of_path(stack: &str, volume: &str) -> bool {
     let key = Namespace(stack).descope(volume);
     let digest = key
         .trim_end_matches(ONE_FILE)
@@ -194,6 +194,7 @@ pub(super) async fn survey<'a>(
                 Some((copy, merge)) if merge.lacks_base && is_as_filled => settled.push(copy),
                 Some((copy, merge)) => {
                     let obstacle = copy.obstacle(&merge);
+                    warnings.extend(copy.arrears(&merge, plan.number != 0).filter(|_| obstacle.is_none()));
                     settled.extend((obstacle.is_some() || merge.lacks_base).then_some(copy));
                     conflicts.extend(obstacle);
                 }
@@ -239,7 +240,7 @@ async fn ready_nodes(session: &Session) -> Result<Vec<String>, Error> {
 
 /// Fills the new volumes, and settles the others.
 pub(super) async fn all(session: &Session, survey: &Survey<'_>) -> Result<(), Error> {
-    let Survey { fills, settled, .. } = survey;
+    let fills = &survey.fills;
     let unplaced = fills.iter().find(|it| it.nodes.contains(&String::new()));
     if let Some(Fill { path, .. }) = unplaced {
         return Err(Error::Plain(format!(
@@ -264,7 +265,11 @@ pub(super) async fn all(session: &Session, survey: &Survey<'_>) -> Result<(), Er
             }
         }
     }
-    for copy in settled {
+    settle(session, survey).await
+}
+
+pub(super) async fn settle(session: &Session, survey: &Survey<'_>) -> Result<(), Error> {
+    for copy in &survey.settled {
         copy.accept(session).await?;
     }
     Ok(())

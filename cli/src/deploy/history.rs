@@ -184,9 +184,11 @@ fn previous(all: &[ReleaseSummary]) -> Option<u64> {
         .rev()
         .filter(|it| matches!(it.state, ReleaseState::Complete | ReleaseState::Paused));
     let current = effective.next()?;
-    // A second rollback goes further back, and does not undo the first.
-    let origin =
-        Some(current.restores).filter(|it| *it > 0 && current.state == ReleaseState::Complete);
+    // A second rollback goes further back, and undoes neither the first nor an earlier one.
+    let restored = |it: &&ReleaseSummary| all.iter().find(|other| other.number == it.restores);
+    let origins = std::iter::successors(Some(current), restored).take(all.len());
+    let origin = origins.map(|it| it.restores).filter(|it| *it > 0).last();
+    let origin = origin.filter(|_| current.state == ReleaseState::Complete);
     let is_earlier = |it: &&ReleaseSummary| {
         it.state == ReleaseState::Complete && it.number < origin.unwrap_or(current.number)
     };
@@ -212,5 +214,31 @@ async fn cancel(
     match release.state {
         ReleaseState::RolledBack => output::line(&outcome),
         _ => Err(Error::Plain(outcome)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rollback_never_returns_to_what_was_rolled_back() {
+        // Each number is the release that one restores.
+        for (history, wanted) in [
+            (&[0, 0, 0][..], Some(2)),
+            (&[0, 0, 0, 2], Some(1)),
+            (&[0, 0, 1, 0], Some(3)),
+            (&[0, 0, 1, 0, 3], None),
+            (&[0, 0, 0, 2, 0, 4], Some(1)),
+        ] {
+            let release = |(number, restores): (u64, &u64)| ReleaseSummary {
+                number,
+                restores: *restores,
+                state: ReleaseState::Complete,
+                ..ReleaseSummary::default()
+            };
+            let all = Vec::from_iter((1..).zip(history).map(release));
+            assert_eq!(previous(&all), wanted, "{history:?}");
+        }
     }
 }

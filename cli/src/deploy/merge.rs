@@ -10,6 +10,42 @@ use crate::{Session, errors::Error, errors::os_text, request::part, volume::clus
 /// Files that one message names.
 const MOST_NAMES: usize = 5;
 
+fn names(all: &[String]) -> String {
+    let more = all.len().checked_sub(MOST_NAMES).filter(|it| *it > 0);
+    let named = all.iter().take(MOST_NAMES).cloned();
+    Vec::from_iter(named.chain(more.map(|it| format!("{it} more")))).join(", ")
+}
+
+async fn ask(
+    session: &Session,
+    (volume, node): (&str, &str),
+    version: &Version,
+    accepts: bool,
+) -> Result<Merge, Error> {
+    let route = cluster::path(volume) + "/compare";
+    let query = [("node", node.to_owned()), ("accept", accepts.to_string())];
+    let answer = session
+        .client
+        .post(&route, &query, Some(&part(version)))
+        .await?;
+    serde_json::from_value(answer)
+        .map_err(|error| Error::Plain(format!("the daemon's answer: {error}")))
+}
+
+/// Names the files of a volume that a rollback has not taken back.
+pub(super) async fn left_by_rollback(
+    session: &Session,
+    volume: &str,
+    node: &str,
+) -> Option<String> {
+    let found = ask(session, (volume, node), &Version::default(), false).await;
+    let left = Some(found.ok()?.left).filter(|it| !it.is_empty())?;
+    Some(format!(
+        "volume {volume} keeps files that tasks have changed, so they have not gone back: {}",
+        names(&left)
+    ))
+}
+
 /// One copy of a path's volume, and the project's version of the path.
 pub(super) struct Copy<'a> {
     pub path: &'a ProjectPath,
@@ -41,21 +77,41 @@ impl<'a> Copy<'a> {
     }
 
     async fn ask(&self, session: &Session, accepts: bool) -> Result<Merge, Error> {
-        let route = cluster::path(&self.path.volume) + "/compare";
-        let query = [("node", self.node.clone()), ("accept", accepts.to_string())];
-        let body = part(&self.version);
-        let answer = session.client.post(&route, &query, Some(&body)).await?;
-        serde_json::from_value(answer)
-            .map_err(|error| Error::Plain(format!("the daemon's answer: {error}")))
+        ask(
+            session,
+            (&self.path.volume, &self.node),
+            &self.version,
+            accepts,
+        )
+        .await
     }
 
     pub async fn compare(&self, session: &Session) -> Result<Merge, Error> {
         self.ask(session, false).await
     }
 
-    /// Leaves the volume as it is, and lets it count as having the project's version.
+    /// Lets the volume keep what stands in the way of the project's version.
     pub async fn accept(&self, session: &Session) -> Result<(), Error> {
         self.ask(session, true).await.map(drop)
+    }
+
+    /// Names the changes of the project that the volume lacks even after a deployment. `starts` says that the
+    /// deployment changes something.
+    pub fn arrears(&self, merge: &Merge, starts: bool) -> Option<String> {
+        let ProjectPath { field, volume, .. } = self.path;
+        let waiting = [&*merge.written, &merge.removed].concat();
+        let (all, until) = match merge.skipped.is_empty() {
+            false => (
+                &merge.skipped,
+                "the files of the conflict that --force has passed are equal",
+            ),
+            true if starts || waiting.is_empty() => return None,
+            true => (&waiting, "a task starts with this version"),
+        };
+        Some(format!(
+            "{field}: volume {volume} lacks the changes of {} until {until}",
+            names(all)
+        ))
     }
 
     /// Says why the volume cannot simply get the project's changes.
@@ -67,11 +123,6 @@ impl<'a> Copy<'a> {
             local,
             ..
         } = self.path;
-        let names = |all: &[String]| {
-            let more = all.len().checked_sub(MOST_NAMES).filter(|it| *it > 0);
-            let named = all.iter().take(MOST_NAMES).cloned();
-            Vec::from_iter(named.chain(more.map(|it| format!("{it} more")))).join(", ")
-        };
         let mut ignored = merge.removed.clone();
         ignored.retain(|it| {
             local

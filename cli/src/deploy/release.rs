@@ -18,6 +18,7 @@ use wsw_engine_types::{
 
 use super::{
     fill::{self, Fill},
+    merge,
     plan::{self, plain},
     translate::Stack,
 };
@@ -120,7 +121,10 @@ pub(super) async fn run(
     }
     warn(&survey.conflicts);
     if plan.number == 0 {
-        return output::line("Nothing to change.");
+        if !is_dry {
+            fill::settle(session, &survey).await?;
+        }
+        return unchanged(session, stack).await;
     }
     if is_dry {
         return Ok(());
@@ -154,9 +158,36 @@ pub(super) async fn run(
         warn(&plan.warnings);
     }
     if plan.number == 0 {
-        return output::line("Nothing to change.");
+        return unchanged(session, stack).await;
     }
     let (release, logs) = follow(session, stack, plan.number).await?;
+    if release.restores > 0 || release.state == ReleaseState::RolledBack {
+        for it in plan
+            .data
+            .iter()
+            .filter(|it| fill::may_be_of_path(stack, &it.name))
+        {
+            warn(
+                merge::left_by_rollback(session, &it.name, &it.node_id)
+                    .await
+                    .as_slice(),
+            );
+        }
+    }
+    outcome(stack, &release, &logs)
+}
+
+/// Ends a deployment that needs no release. The one that runs may still be missing on some nodes.
+async fn unchanged(session: &Session, stack: &str) -> Result<(), Error> {
+    output::line("Nothing to change.")?;
+    let all: Vec<ReleaseSummary> = session.client.get(&path(stack), &[]).await?;
+    match all.iter().rfind(|it| it.state == ReleaseState::Complete) {
+        Some(running) if running.reach.is_some() => outcome(stack, running, &[]),
+        _ => Ok(()),
+    }
+}
+
+fn outcome(stack: &str, release: &ReleaseSummary, logs: &[String]) -> Result<(), Error> {
     let (number, remark) = (release.number, plain(&release.remark));
     match (&release.state, &release.reach) {
         (ReleaseState::Complete, None) => {
@@ -168,7 +199,7 @@ pub(super) async fn run(
         (ReleaseState::Complete, Some(_)) => Err(Error::Plain(format!(
             "Release {number} of {stack} is partly rolled back: {remark}"
         ))),
-        _ => Err(Error::Plain(failure(stack, &release, &logs))),
+        _ => Err(Error::Plain(failure(stack, release, logs))),
     }
 }
 

@@ -82,11 +82,17 @@ impl NodePaths {
     ) -> wsw_api::runtime::Result<T> {
         let written = kept_paths::written(&task.spec.container, &task.service_labels);
         if task.standalone.is_some() || !written.iter().any(|it| it == path) {
-            return open();
+            let opened = open()?;
+            if kept_paths::is_written(&task.spec.container, &task.service_labels, path)
+                && let Err(error) = self.0.kept.open(task.task, path)
+            {
+                tracing::warn!(%error, "cannot note that a container writes to the paths of services");
+            }
+            return Ok(opened);
         }
         self.0.kept.check(task.service, path)?;
         let opened = open()?;
-        self.0.kept.begin(task.task, path);
+        self.0.kept.open(task.task, path)?;
         let writer = Writer::new(task.service, &task.service_labels);
         self.0.kept.note(writer, path).map(|()| opened)
     }

@@ -20,7 +20,7 @@ impl Runtime {
         let meter = Meter::default();
         let mut work = Box::pin(meter.count(async {
             for name in &fetch.key.images {
-                let found = task_image::by_name(&self.images, name, fetch.auth.clone()).await;
+                let found = task_image::ahead(&self.images, name, fetch.auth.clone()).await;
                 let pinned = || self.images.pinned(fetch.pinned_for?, name);
                 let image = found.or_else(|error| pinned().ok_or(error))?;
                 task_image::prepare(&self.images, &image).await?;

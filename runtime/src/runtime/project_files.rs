@@ -4,8 +4,10 @@ use super::Runtime;
 use crate::executor::TaskRequest;
 use crate::task_image;
 use crate::volumes::project_files::ProjectFiles;
+use std::path::PathBuf;
 use wsw_api::host_labels;
 use wsw_api::labels::PROJECT_FILES;
+use wsw_api::reference::name_and_digest;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::MountKind;
 use wsw_archive::files;
@@ -21,21 +23,43 @@ impl Runtime {
             {
                 continue;
             }
-            let image = task_image::by_name(&self.images, name, request.auth.clone()).await?;
-            let Ok([layer]) = <[_; 1]>::try_from(self.images.layers(&image).await?) else {
-                let why = format!("label {PROJECT_FILES}{volume}: the image must have one layer");
-                return Err(Error::Invalid(why));
-            };
+            let (image, layer) = self.only_layer(request, volume, name).await?;
+            let (volumes, own) = (self.volumes.clone(), volume.to_owned());
+            let of_copy = files::blocking(move || volumes.image_of_copy(&own)).await?;
+            let mut layer_of_copy = None;
+            if let Some(digest) = of_copy.filter(|it| *it != image) {
+                let earlier = format!("{}@{digest}", name_and_digest(name).0);
+                let found = Box::pin(self.only_layer(request, volume, &earlier)).await;
+                layer_of_copy = found.ok().map(|(_, layer)| layer);
+            }
             all.push(ProjectFiles {
                 volume: volume.to_owned(),
                 service: request.service_name.clone(),
                 restarts: request.spec.force_update,
-                image: image.digest,
+                image,
                 layer,
+                layer_of_copy,
                 is_tracked,
             });
         }
         Ok(all)
+    }
+
+    /// Returns the digest of an image of files, and their directory.
+    async fn only_layer(
+        &self,
+        request: &TaskRequest,
+        volume: &str,
+        name: &str,
+    ) -> Result<(String, PathBuf)> {
+        let image = task_image::by_name(&self.images, name, request.auth.clone()).await?;
+        let Ok([layer]) = <[_; 1]>::try_from(self.images.layers(&image).await?) else {
+            let why = format!("label {PROJECT_FILES}{volume}: the image must have one layer");
+            return Err(Error::Invalid(why));
+        };
+        // That of an index is the same on all nodes.
+        let named = Some(name_and_digest(name).1).filter(|it| !it.is_empty());
+        Ok((named.map_or(image.digest, str::to_owned), layer))
     }
 
     /// Puts them there. The earlier writers of the volumes have exited.

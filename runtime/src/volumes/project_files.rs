@@ -4,7 +4,7 @@
 //! does under Compose, because a task may have mounted one by itself. An interrupted change is completed by the next.
 
 use super::{Volumes, disk};
-use rustix::fs::{AtFlags, FileType, Gid, Uid};
+use rustix::fs::{AtFlags, FileType, Gid, Uid, XattrFlags};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,12 +12,15 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use wsw_api::reference::is_digest;
 use wsw_api::volume::project::{IN_IMAGE, MAX_FOLLOWED_BYTES, MAX_FOLLOWED_FILES, Merge, Version};
 use wsw_archive::listed::{self, Listed};
 use wsw_archive::{Root, files, untrusted};
 
-/// In the volume's directory. A copy on another node begins without it.
+/// In the volume's directory. A moved or restored copy begins without it.
 const RECORD: &str = "project.json";
+/// Attribute of the volume's files, which every copy has too: the digests of [`Record::earlier`].
+const IMAGES: &str = "user.wsw.project";
 const MAX_RECORD_BYTES: u64 = 128 << 20;
 /// Images to which a volume can go back: more than a stack has releases.
 const MAX_EARLIER: usize = 32;
@@ -36,7 +39,12 @@ struct Record {
     applied: BTreeMap<String, (String, u64)>,
     /// The files that the last image could execute. Modes are no part of a digest, since many tasks change them.
     programs: Option<BTreeSet<String>>,
+    /// The last one is that of the base.
     earlier: Vec<String>,
+    /// Conflicts that a person has accepted, and what the files had that were not changed because of them.
+    accepted: BTreeSet<String>,
+    skipped: BTreeMap<String, Option<String>>,
+    left: Vec<String>,
 }
 
 /// The project's files for one volume of a task.
@@ -49,6 +57,8 @@ pub(crate) struct ProjectFiles {
     /// The image's only layer, unpacked.
     pub layer: PathBuf,
     pub is_tracked: bool,
+    /// The layer of the [image](Volumes::image_of_copy) whose files a moved or restored copy has, if that is another.
+    pub layer_of_copy: Option<PathBuf>,
 }
 
 /// An open volume.
@@ -77,6 +87,9 @@ impl Follower {
         };
         if record.base.is_none() && !disk::has_files(&data) {
             record.base = Some(Version::default());
+        }
+        if record.earlier.is_empty() {
+            record.earlier = images_of(&data);
         }
         let root = Root::open(&data)?.without_symlinks().without_mounts();
         Ok(Self {
@@ -109,17 +122,45 @@ impl Follower {
         }))
     }
 
-    fn merge(&self, new: &Version) -> io::Result<Merge> {
-        // Whatever an unfinished file has is the base, since no task has written it.
-        let mut base = self.record.base.clone();
-        if let Some(base) = &mut base {
-            for name in &self.record.unfinished {
-                base.files.remove(name);
-                base.files
-                    .extend(self.digest(name)?.map(|it| (name.clone(), it)));
-            }
+    /// Returns the skipped changes that arrive with a version: all, once the accepted conflicts are gone.
+    fn unskipped(&self, new: &Version) -> io::Result<Vec<&String>> {
+        let mut is_resolved = true;
+        for name in &self.record.accepted {
+            is_resolved &= self.digest(name)?.as_ref() == new.files.get(name);
         }
+        let base = self.record.base.as_ref();
+        let is_changed =
+            |name: &String| base.and_then(|it| it.files.get(name)) != new.files.get(name);
+        let skipped = self.record.skipped.keys();
+        Ok(skipped.filter(|it| is_resolved || is_changed(it)).collect())
+    }
+
+    /// Returns what the files had when the project last gave them to the volume.
+    fn base_for(&self, new: &Version) -> io::Result<Option<Version>> {
+        let Some(mut base) = self.record.base.clone() else {
+            return Ok(None);
+        };
+        for name in self.unskipped(new)? {
+            set(
+                &mut base,
+                name,
+                self.record.skipped.get(name).cloned().flatten(),
+            );
+        }
+        // Whatever an unfinished file has is the base, since no task has written it.
+        for name in &self.record.unfinished {
+            set(&mut base, name, self.digest(name)?);
+        }
+        Ok(Some(base))
+    }
+
+    fn merge(&self, new: &Version) -> io::Result<Merge> {
+        let base = self.base_for(new)?;
         let mut merge = Merge::of(base.as_ref(), new, |name| self.digest(name))?;
+        let unskipped = self.unskipped(new)?;
+        let skipped = self.record.skipped.keys();
+        merge.skipped = Vec::from_iter(skipped.filter(|it| !unskipped.contains(it)).cloned());
+        merge.left.clone_from(&self.record.left);
 
         let Merge {
             written,
@@ -165,8 +206,50 @@ impl Follower {
         Ok(())
     }
 
-    fn finish(&mut self, new: Version) -> io::Result<()> {
+    /// Records that the volume has got a version, except for the conflicts, which the next release meets again.
+    fn finish(&mut self, mut new: Version, merge: Merge) -> io::Result<()> {
+        let base = self.base_for(&new)?;
+        self.record
+            .skipped
+            .retain(|name, _| merge.skipped.contains(name));
+        if self.record.skipped.is_empty() {
+            self.record.accepted.clear();
+        }
+        for name in &merge.conflicts {
+            let earlier = base.as_ref().and_then(|it| it.files.get(name));
+            set(&mut new, name, earlier.cloned());
+        }
+        self.record.left = merge.conflicts;
         self.record.base = Some(new);
+        self.record.unfinished.clear();
+        self.save()
+    }
+
+    /// Lets the next task start with a version, although the volume loses no file and no change of a task.
+    fn accept(&mut self, new: Version) -> io::Result<()> {
+        let (merge, base) = (self.merge(&new)?, self.base_for(&new)?);
+        let Record {
+            accepted, skipped, ..
+        } = &mut self.record;
+        skipped.retain(|name, _| merge.skipped.contains(name));
+        self.record.base = Some(match base {
+            Some(mut base) if merge.conflicts.is_empty() => {
+                (merge.removed.iter()).for_each(|name| set(&mut base, name, None));
+                base
+            }
+            Some(base) => {
+                accepted.extend(merge.conflicts);
+                let removed = merge
+                    .removed
+                    .iter()
+                    .filter(|_| base.is_tracked && new.is_tracked);
+                let changes = merge.written.iter().chain(removed);
+                skipped.extend(changes.map(|it| (it.clone(), base.files.get(it).cloned())));
+                new
+            }
+            None => new,
+        });
+        self.record.left.clear();
         self.record.unfinished.clear();
         self.save()
     }
@@ -226,6 +309,32 @@ impl Follower {
     }
 }
 
+fn set(version: &mut Version, name: &str, digest: Option<String>) {
+    match digest {
+        Some(digest) => version.files.insert(name.to_owned(), digest),
+        None => version.files.remove(name),
+    };
+}
+
+/// Reads [`IMAGES`]. A task can write it, and so can only change which of its own files follow.
+fn images_of(data: &Path) -> Vec<String> {
+    let mut text = [0; 4_096];
+    let length = rustix::fs::getxattr(data, IMAGES, &mut text[..]).unwrap_or(0);
+    let text = String::from_utf8_lossy(text.get(..length).unwrap_or_default());
+    text.split_whitespace().map(str::to_owned).collect()
+}
+
+/// Returns the files of an image's layer.
+fn read_layer(layer: &Path, is_tracked: bool) -> io::Result<(Vec<Listed>, Version)> {
+    let top = layer.join(IN_IMAGE);
+    untrusted::check_directory(&top)?;
+    let sources = listed::list(&top, MAX_FOLLOWED_FILES, &|_| false)?;
+    let sources = sources.ok_or_else(|| io::Error::other("the project has too many files"))?;
+    let digests = sources.iter().map(|it| Ok((it.name.clone(), it.digest()?)));
+    let files = digests.collect::<io::Result<_>>()?;
+    Ok((sources, Version { files, is_tracked }))
+}
+
 /// Returns the directories on the way to a file, from the top.
 fn directories_of(name: &str) -> impl DoubleEndedIterator<Item = &str> {
     (name.match_indices('/')).filter_map(|(end, _)| name.get(..end))
@@ -238,8 +347,8 @@ fn take_owner_and_mode(file: &File, source: &Path) -> io::Result<()> {
 }
 
 impl Volumes {
-    /// Returns what a version of the project would do to a volume. With `accepts`, the volume stays as it is, and
-    /// counts as having that version.
+    /// Returns what a version of the project would do to a volume. With `accepts`, a person has decided that
+    /// it keeps whatever stands in the way.
     pub fn compare_with_project(
         &self,
         name: &str,
@@ -248,9 +357,15 @@ impl Volumes {
     ) -> io::Result<Merge> {
         let mut follower = Follower::open(self, name)?;
         match accepts {
-            true => follower.finish(new).map(|()| Merge::default()),
+            true => follower.accept(new).map(|()| Merge::default()),
             false => follower.merge(&new),
         }
+    }
+
+    /// Returns the digest of the image whose files a volume has, if it was moved or restored since its last task.
+    pub(crate) fn image_of_copy(&self, name: &str) -> Option<String> {
+        let Record { base, earlier, .. } = &mut Follower::open(self, name).ok()?.record;
+        earlier.pop().filter(|it| base.is_none() && is_digest(it))
     }
 
     /// Gives a volume the files of the version that a task is about to start with.
@@ -258,24 +373,30 @@ impl Volumes {
         let mut follower = Follower::open(self, &wanted.volume)?;
         let record = &follower.record;
         let start = (wanted.image.clone(), wanted.restarts);
-        if record.applied.get(&wanted.service) == Some(&start) && record.unfinished.is_empty() {
+        let may_catch_up =
+            !record.skipped.is_empty() && record.earlier.last() == Some(&wanted.image);
+        if record.applied.get(&wanted.service) == Some(&start)
+            && record.unfinished.is_empty()
+            && !may_catch_up
+        {
             return Ok(());
         }
 
         let top = wanted.layer.join(IN_IMAGE);
-        untrusted::check_directory(&top)?;
-        let sources = listed::list(&top, MAX_FOLLOWED_FILES, &|_| false)?;
-        let sources = sources.ok_or_else(|| io::Error::other("the project has too many files"))?;
-        let digests = sources.iter().map(|it| Ok((it.name.clone(), it.digest()?)));
-        let new = Version {
-            files: digests.collect::<io::Result<_>>()?,
-            is_tracked: wanted.is_tracked,
-        };
+        let (sources, new) = read_layer(&wanted.layer, wanted.is_tracked)?;
+        let (is_copy, is_rollback) = (
+            record.base.is_none(),
+            record.earlier.contains(&wanted.image),
+        );
+        if is_copy && record.earlier.last() == Some(&wanted.image) {
+            follower.record.base = Some(new.clone());
+        } else if let Some(layer) = wanted.layer_of_copy.as_ref().filter(|_| is_copy) {
+            follower.record.base = Some(read_layer(layer, wanted.is_tracked)?.1);
+        }
 
-        // A volume that has moved has this version. A rollback leaves what the tasks of the failed one have changed.
-        let merge = follower.merge(&new)?;
-        let is_rollback = record.earlier.contains(&wanted.image);
-        let is_lenient = merge.lacks_base || is_rollback;
+        // A rollback, a restore and a failover go on, and leave what tasks have changed.
+        let mut merge = follower.merge(&new)?;
+        let is_lenient = is_copy || is_rollback;
         if let Some(name) = merge.conflicts.first().filter(|_| !is_lenient) {
             return Err(io::Error::other(format!(
                 "both the project and a task have changed {name}"
@@ -286,11 +407,15 @@ impl Volumes {
         if let Some(name) = merge
             .removed
             .first()
-            .filter(|_| merge.is_doubtful && !is_rollback)
+            .filter(|_| merge.is_doubtful && !is_lenient)
         {
             return Err(io::Error::other(format!(
                 "the project lacks files that were not in Git, such as {name}; deploy again while this node is online"
             )));
+        }
+
+        if merge.is_doubtful && !is_rollback {
+            merge.conflicts.append(&mut merge.removed);
         }
 
         let changed = merge.written.iter().chain(&merge.removed);
@@ -317,128 +442,19 @@ impl Volumes {
         earlier.retain(|it| *it != wanted.image);
         earlier.push(wanted.image.clone());
         earlier.drain(..earlier.len().saturating_sub(MAX_EARLIER));
-        follower.finish(new)
+        let images = earlier.join(" ");
+        follower.finish(new, merge)?;
+
+        // Without it, the next release finds each difference of a copy to be a conflict.
+        let _ = rustix::fs::setxattr(
+            &follower.data,
+            IMAGES,
+            images.as_bytes(),
+            XattrFlags::empty(),
+        );
+        Ok(())
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use std::os::unix::fs::symlink;
-    use wsw_api::volume::NewVolume;
-
-    struct Shop(tempfile::TempDir, Volumes);
-
-    impl Shop {
-        fn new() -> Self {
-            let top = tempfile::tempdir().unwrap();
-            let volumes = Volumes::open(top.path().join("volumes"), 0o700).unwrap();
-            let new = NewVolume {
-                name: "conf".into(),
-                ..NewVolume::default()
-            };
-            volumes.make(new, None).unwrap();
-            Self(top, volumes)
-        }
-
-        /// Starts a service with a version whose files have its name as their content.
-        fn start(&self, service: &str, image: &str, names: &[&str]) -> io::Result<()> {
-            let layer = self.0.path().join(image);
-            for path in names.iter().map(|it| layer.join(IN_IMAGE).join(it)) {
-                fs::create_dir_all(path.parent().unwrap()).unwrap();
-                fs::write(path, image).unwrap();
-            }
-            self.1.follow_project(&ProjectFiles {
-                volume: "conf".into(),
-                service: service.into(),
-                restarts: 0,
-                image: image.into(),
-                layer,
-                is_tracked: !image.starts_with("local"),
-            })
-        }
-
-        fn path(&self, name: &str) -> PathBuf {
-            self.1.data("conf").join(name)
-        }
-
-        fn show(&self) -> String {
-            let all = listed::list(&self.path(""), 9, &|_| false)
-                .unwrap()
-                .unwrap();
-            let show =
-                |it: &Listed| format!("{}={}", it.name, fs::read_to_string(&it.path).unwrap());
-            Vec::from_iter(all.iter().map(show)).join(" ")
-        }
-    }
-
-    #[test]
-    fn files_follow_a_release_and_its_rollback_beside_those_of_tasks() {
-        let shop = Shop::new();
-        for service in ["web", "cron"] {
-            shop.start(service, "1", &["a", "old/b"]).unwrap();
-        }
-        fs::write(shop.path("rows"), "own").unwrap();
-        let mounted = File::open(shop.path("a")).unwrap();
-
-        shop.start("web", "2", &["a", "new/c"]).unwrap();
-        shop.start("cron", "1", &[]).unwrap();
-        assert_eq!(shop.show(), "a=2 new/c=2 rows=own");
-        assert_eq!(io::read_to_string(mounted).unwrap(), "2");
-        assert!(!shop.path("old").exists());
-
-        fs::write(shop.path("a"), "own").unwrap();
-        let refusal = shop.start("web", "3", &["a", "d"]).unwrap_err();
-        assert!(refusal.to_string().ends_with("changed a"), "{refusal}");
-        shop.start("web", "1", &[]).unwrap();
-        assert_eq!(shop.show(), "a=own old/b=1 rows=own");
-    }
-
-    #[test]
-    fn files_change_their_kind_and_mode() {
-        let shop = Shop::new();
-        shop.start("web", "1", &["a", "b/c", "run"]).unwrap();
-        let script = shop.0.path().join("2").join(IN_IMAGE).join("run");
-        fs::create_dir_all(script.parent().unwrap()).unwrap();
-        fs::write(&script, "").unwrap();
-        fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
-        let bits = || shop.path("run").metadata().unwrap().mode() & EXECUTE;
-
-        shop.start("web", "2", &["a/d", "b", "run"]).unwrap();
-        assert_eq!((&*shop.show(), bits()), ("a/d=2 b=2 run=2", EXECUTE));
-        shop.start("web", "1", &[]).unwrap();
-        assert_eq!((&*shop.show(), bits()), ("a=1 b/c=1 run=1", 0));
-    }
-
-    #[test]
-    fn another_checkout_removes_no_files_that_were_not_in_git() {
-        let shop = Shop::new();
-        shop.start("web", "local", &["photo"]).unwrap();
-        let refusal = shop.start("web", "2", &[".keep"]).unwrap_err();
-        assert!(refusal.to_string().contains("such as photo"), "{refusal}");
-        assert_eq!(shop.show(), "photo=local");
-    }
-
-    #[test]
-    fn an_interrupted_change_is_completed() {
-        let shop = Shop::new();
-        shop.start("web", "1", &["a"]).unwrap();
-        let mut follower = Follower::open(&shop.1, "conf").unwrap();
-        follower.record.unfinished.insert("a".into());
-        follower.save().unwrap();
-        drop(follower);
-        fs::write(shop.path("a"), "half").unwrap();
-        shop.start("web", "1", &[]).unwrap();
-        assert_eq!(shop.show(), "a=1");
-    }
-
-    #[test]
-    fn no_link_of_a_task_is_followed() {
-        let shop = Shop::new();
-        shop.start("web", "1", &["a"]).unwrap();
-        let outside = tempfile::tempdir().unwrap();
-        symlink(outside.path(), shop.path("new")).unwrap();
-        assert!(shop.start("web", "2", &["a", "new/c"]).is_err());
-        assert!(!disk::has_files(outside.path()));
-    }
-}
+mod tests;

@@ -93,7 +93,9 @@ pub(super) fn stage(
         .filter(|it| it.user.name == release.user);
     let variables = match release.restores {
         Some(number) => view.release(stack, number).map(|it| &it.head.variables),
-        None => source.map(|it| &it.variables),
+        None if attempt.is_some() => source.map(|it| &it.variables),
+        // It has not deployed those that the source has by now.
+        None => view.running_release(stack).map(|it| &it.head.variables),
     };
     let head = Release {
         created_at: now,
@@ -121,7 +123,14 @@ pub(super) fn begin(
         {
             let begun = put(changed(&it.head, State::Deploying, None, now));
             let variables = super::sources::restore_variables(view, &it.head);
-            done([begun].into_iter().chain(variables).collect())
+            let earlier = crate::release::with_late_failure(view, stack).map(put);
+            done(
+                earlier
+                    .into_iter()
+                    .chain([begun])
+                    .chain(variables)
+                    .collect(),
+            )
         }
         _ => Err(overtaken(stack)),
     }

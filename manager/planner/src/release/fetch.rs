@@ -147,16 +147,19 @@ pub(super) fn holds(
 
 /// Says why a service lacks its images although all nodes that were asked have them.
 fn left_out(view: &Store, head: &Release, part: &Part) -> Option<Failure> {
-    let is_wanted =
-        |spec: &&ServiceSpec| has_new_images(view, spec) && !fetches_late(&spec.annotations.labels);
-    let spec = part.spec.as_deref().filter(is_wanted)?;
+    let spec = part.spec.as_deref();
+    let spec = spec.filter(|it| !fetches_late(&it.annotations.labels))?;
+    let is_new = has_new_images(view, spec);
     let current = view.service_by_name(&part.name);
     let tasks = current.iter().flat_map(|it| view.tasks_of_service(&it.id));
-    let mut places = tasks.filter(|it| it.is_runnable()).filter_map(|it| it.node);
+    // A node can be behind the service.
+    let lacks =
+        |task: &Task| is_new || fetches::needs_other_images(view, task, &spec.task.container);
+    let mut places = (tasks.filter(|it| it.is_runnable() && lacks(it))).filter_map(|it| it.node);
 
     let why = match places.find(|it| view.is_down(it) || !fetches::can_be_asked(view, it)) {
         Some(node) => format!("{} is down or not upgraded", node_name(view, &node)),
-        None if nodes(view, head, spec).is_empty() => "no node can run it now".to_owned(),
+        None if is_new && nodes(view, head, spec).is_empty() => "no node can run it now".to_owned(),
         None => return None,
     };
     Some(failure(

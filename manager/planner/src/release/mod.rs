@@ -31,6 +31,7 @@ pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_server
 pub use departures::{Departure, departures};
 pub use difference::{difference, pauses};
 pub use preview::{begin, next_number, review, successions, try_out};
+pub(crate) use reach::with_late_failure;
 pub use reach::{Reach, reach};
 pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};
 pub(crate) use writes::{Action, carry_out};

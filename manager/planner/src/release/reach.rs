@@ -4,7 +4,7 @@ use super::data::node_names;
 use crate::Store;
 use crate::plan::behind;
 use wsw_api::object::Service;
-use wsw_api::release::{Release, State};
+use wsw_api::release::{Failure, Release, State};
 
 /// Why a release that has ended does not run on all nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,12 +21,30 @@ pub(super) fn pending_on(view: &Store, service: &Service) -> Option<String> {
     (!nodes.is_empty()).then(|| format!("waits for {}", node_names(view, &nodes)))
 }
 
-/// Returns none for a release that runs everywhere, has not completed, or has a complete successor.
-pub fn reach(view: &Store, head: &Release) -> Option<Reach> {
-    let mut releases = view.releases_of(&head.stack);
-    let running = releases.rfind(|it| it.head.state == State::Complete)?;
-    if running.head.number != head.number {
+/// Returns the running release with the failure on a node that has returned, which its services are about to forget.
+pub(crate) fn with_late_failure(view: &Store, stack: &str) -> Option<Release> {
+    let running = &view.running_release(stack)?.head;
+    let Reach::TurnedBack(message) = reach(view, running)? else {
         return None;
+    };
+    Some(Release {
+        failure: Some(Failure {
+            message,
+            ..Failure::default()
+        }),
+        ..Release::clone(running)
+    })
+}
+
+/// Returns none for a release that runs everywhere, has not completed, or was replaced before it failed anywhere.
+pub fn reach(view: &Store, head: &Release) -> Option<Reach> {
+    let running = view.running_release(&head.stack)?;
+    if running.head.number != head.number {
+        let failure = head
+            .failure
+            .clone()
+            .filter(|_| head.state == State::Complete);
+        return failure.map(|it| Reach::TurnedBack(it.message));
     }
 
     let names = running.parts.keys();

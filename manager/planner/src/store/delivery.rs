@@ -42,6 +42,11 @@ impl Store {
         }
     }
 
+    /// Returns the last release of a stack that has completed.
+    pub fn running_release(&self, stack: &str) -> Option<&StoredRelease> {
+        (self.releases_of(stack)).rfind(|it| it.head.state == State::Complete)
+    }
+
     /// Returns the number of the last release that was as the source's project says; 0 if there is none.
     pub fn baseline(&self, source: &Source) -> u64 {
         let own = self.release_of(source).map(|it| &it.head);

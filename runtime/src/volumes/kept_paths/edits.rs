@@ -76,6 +76,18 @@ impl Edits {
         edited.map(|(name, _)| name.clone()).collect()
     }
 
+    /// Returns the paths that have an edited file.
+    pub fn edited_paths(&mut self) -> Vec<PathBuf> {
+        self.read_events();
+        let is_edited =
+            |watch| (self.files.get(watch)).is_some_and(|it| it.change == Change::Edited);
+        let edited = self
+            .paths
+            .iter()
+            .filter(|(_, own)| own.values().any(is_edited));
+        edited.map(|(path, _)| path.clone()).collect()
+    }
+
     pub fn forget(&mut self, path: &Path) {
         self.read_events();
         let Some((queue, own)) = self.queue.as_ref().zip(self.paths.remove(path)) else {
@@ -89,7 +101,7 @@ impl Edits {
         }
     }
 
-    pub fn read_events(&mut self) {
+    fn read_events(&mut self) {
         let Some(queue) = &self.queue else { return };
         let mut buffer = [MaybeUninit::uninit(); 4_096];
         let mut events = inotify::Reader::new(queue, &mut buffer);

@@ -10,6 +10,8 @@ use std::time::{Duration, SystemTime};
 
 /// Endings of logs, and of the files that SQLite removes as it closes a database.
 const COMPANIONS: [&str; 5] = [".log", ".log.gz", "-wal", "-shm", "-journal"];
+/// Size of a lock, a process ID or an empty list.
+pub(super) const TRIFLE_BYTES: u64 = 64;
 /// Bytes that an edit takes out of a text.
 const EDIT_BYTES: u64 = 2 << 10;
 /// Words that stand for a text. An edit keeps half of them, or all but [`EDIT_WORDS`].
@@ -99,14 +101,17 @@ impl File {
     /// True if the other file is the work of a tool such as `cp`, `rsync` or `tar`.
     fn is_copied_over(&self, now: &Tree, name: &str, other: &Stamp, since: Since<'_>) -> bool {
         let (changed, born) = (now.changed(name), other.identity.1);
+        let is_older = other.modified < self.stamp.modified && changed > Some(self.stamp.modified);
         if self.is_replaced_by(other) {
-            // A task that replaces its file all the time also does so just as the project is copied.
+            // Tasks replace files by copies too, and some do so just as the project is copied.
             let is_unusual = self.habit == Habit::InPlace || !since.by_tasks;
-            return other.is_copy() || (is_unusual && is_at_once(born, since.project_changed));
+            return (other.is_copy() && (is_unusual || is_older))
+                || (is_unusual && is_at_once(born, since.project_changed));
         }
-        let has_earlier_time =
-            other.modified < self.stamp.modified && changed > Some(self.stamp.modified);
-        has_earlier_time || (!since.by_tasks && is_at_once(changed, since.project_changed))
+        match since.by_tasks {
+            true => is_older && self.sample.is_binary,
+            false => is_older || is_at_once(changed, since.project_changed),
+        }
     }
 
     /// True if the data that tasks have written is lost in the other file.
@@ -124,10 +129,15 @@ impl File {
             true => name.is_empty() || (is_data && !since.by_tasks),
             false => is_data && !since.by_tasks && !since.edited.contains(name),
         };
+        // A task that has worked its queue off leaves what it has found.
+        let is_seed = || {
+            (self.sample.is_binary || other.bytes > TRIFLE_BYTES)
+                && self.seed.is_some_and(|it| it == now.sample(name, other))
+        };
         // An empty file is a person's wish to begin anew.
         let is_suspect = (is_foreign && other.bytes > 0)
             || (is_replaced && now.is_checked_out(other))
-            || self.seed.is_some_and(|it| it == now.sample(name, other));
+            || is_seed();
         is_suspect && !self.is_edited_to(now, name, other)
     }
 

@@ -1,6 +1,8 @@
 //! The files that a path had at a look, where each came from, and whether the path has them still.
 
-use super::file::{File, Habit, KNOWN_WORDS, Origin, Since, is_at_once, is_companion};
+use super::file::{
+    File, Habit, KNOWN_WORDS, Origin, Since, TRIFLE_BYTES, is_at_once, is_companion,
+};
 use super::holders::is_held;
 use super::tree::{Stamp, Tree};
 use serde::{Deserialize, Serialize};
@@ -19,8 +21,6 @@ const WITNESSES: usize = 16;
 /// Ages from which a file is no job in a queue and no part of a batch: in general, and if it has outlived a task.
 const LASTING: Duration = Duration::from_secs(24 * 3_600);
 const LASTING_AT_START: Duration = Duration::from_secs(600);
-/// Size of a lock or of a process ID, which tasks remove as they exit.
-const TRIFLE_BYTES: u64 = 64;
 /// Data is gone if it was this many times as large as what is left, such as a log and settings.
 const LOST_TO_LEFT: u64 = 4;
 
@@ -192,6 +192,9 @@ impl Listing {
         let mut listing = self.clone();
         for file in listing.files.values_mut() {
             (file.origin, file.seed) = (Origin::Task, None);
+            if file.sample.is_sqlite {
+                file.habit = Habit::InPlace;
+            }
         }
         listing
     }

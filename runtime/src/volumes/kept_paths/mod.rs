@@ -8,6 +8,7 @@ mod edits;
 mod file;
 mod holders;
 mod listing;
+mod looks;
 mod record;
 #[cfg(test)]
 mod tests;
@@ -21,12 +22,12 @@ pub(crate) use tree::Identity;
 use edits::Edits;
 use listing::Listing;
 use parking_lot::Mutex;
-use record::{Kept, Seen, acceptance};
+use record::{Kept, Seen, acceptance, overlap};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::AtomicBool;
 use tree::{Tree, identity};
 use writes::Writes;
 use wsw_api::access::stack_of;
@@ -39,23 +40,9 @@ use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 
 const RECORD: &str = "paths.json";
-/// Pause between two looks at the paths of tasks.
-const LOOK_INTERVAL: Duration = Duration::from_secs(10);
-/// Looks of which one is thorough.
-const THOROUGH_EVERY: u64 = 30;
-/// Entries of a path with data beyond which it gets no passing look.
-const MAX_PASSING_ENTRIES: usize = 1_024;
 /// Paths on record. Beyond that the oldest go, which belong to removed services on any but a huge node.
 const MAX_PATHS: usize = 2_000;
 const MAX_BYTES: u64 = 256 << 20;
-
-/// Occasion on which a path is listed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Look {
-    /// A task runs. Only the first data and a large change are worth a write to the disk.
-    Passing,
-    Thorough,
-}
 
 /// See the module's documentation. All calls that are not `async` block.
 #[derive(Debug)]
@@ -65,6 +52,7 @@ pub(crate) struct KeptPaths {
     records: Mutex<Option<Arc<[Kept]>>>,
     /// The paths of the tasks that have not exited.
     used: Mutex<BTreeMap<TaskId, BTreeSet<PathBuf>>>,
+    has_adopted: AtomicBool,
     writes: Mutex<Writes>,
     edits: Mutex<Edits>,
     /// About paths of running tasks on which the next task would wait.
@@ -85,14 +73,15 @@ pub(crate) fn written(container: &ContainerSpec, labels: &Labels) -> Vec<PathBuf
     kept.map(|it| it.data.name().into()).collect()
 }
 
+/// True if a container or task writes to this path, whether or not its files are kept.
+pub(crate) fn is_written(container: &ContainerSpec, labels: &Labels, path: &Path) -> bool {
+    let mut uses = data::uses(container, labels).into_iter();
+    uses.any(|it| it.writes && matches!(&it.data, Data::Path(own) if Path::new(own) == path))
+}
+
 /// Returns what tells each path from another one in its place.
 pub(crate) async fn identities(paths: Vec<PathBuf>) -> Result<Vec<Option<Identity>>> {
     files::blocking(move || Ok(paths.iter().map(|it| identity(it)).collect())).await?
-}
-
-/// True if a task of one path can write to files of the other.
-fn overlap(one: &Path, other: &Path) -> bool {
-    one.starts_with(other) || other.starts_with(one)
 }
 
 fn read(file: &Path) -> Result<Vec<Kept>> {
@@ -109,6 +98,7 @@ impl KeptPaths {
             file: data_root.join(RECORD),
             records: Mutex::default(),
             used: Mutex::default(),
+            has_adopted: AtomicBool::default(),
             writes: Mutex::default(),
             edits: Mutex::default(),
             warnings: Mutex::default(),
@@ -134,193 +124,13 @@ impl KeptPaths {
     }
 
     fn is_used(&self, path: &Path) -> bool {
-        (self.used.lock().values().flatten()).any(|it| overlap(it, path))
+        let real = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        (self.used.lock().values().flatten()).any(|it| overlap(it, path) || overlap(it, &real))
     }
 
     /// Returns the losses that no task has met yet. It does not block.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
         self.warnings.lock().clone()
-    }
-
-    /// Notes what tasks write to their paths, for as long as this exists.
-    pub(crate) fn watch(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
-        let this = Arc::downgrade(self);
-        async move {
-            for round in 0_u64.. {
-                let Some(this) = this.upgrade() else { return };
-                let look = match round % THOROUGH_EVERY {
-                    0 => Look::Thorough,
-                    _ => Look::Passing,
-                };
-                // Tasks may have written and exited while no daemon ran.
-                this.edits.lock().read_events();
-                if round < 2 || !this.used.lock().is_empty() {
-                    let looks = move || {
-                        if round == 0 {
-                            this.watch_closed();
-                        }
-                        this.note_losses();
-                        this.look_at_open(look, round > 0);
-                    };
-                    let _ = files::blocking(looks).await;
-                } else {
-                    this.warnings.lock().clear();
-                }
-                tokio::time::sleep(LOOK_INTERVAL).await;
-            }
-        }
-    }
-
-    fn watch_closed(&self) {
-        let all = self.records().unwrap_or_default();
-        for record in all.iter().filter(|it| !it.is_open) {
-            self.watch_edits(&record.path, &record.listing);
-        }
-    }
-
-    fn watch_edits(&self, path: &Path, listing: &Listing) {
-        let now = Tree::at(path);
-        let names = Vec::from_iter(listing.unchanged_data(&now));
-        self.edits.lock().watch(path, names.into_iter());
-    }
-
-    fn note_losses(&self) {
-        let used = BTreeSet::from_iter(self.used.lock().values().flatten().cloned());
-        let warning = |path: &PathBuf| {
-            let problem = format!("a running service has had its data in {}", path.display());
-            Some(Warning::new(
-                format_args!("{problem}, but {}", self.loss(path)?),
-                "do so before the task ends, since the next one will wait",
-            ))
-        };
-        let warnings = used.iter().filter_map(warning).collect();
-        *self.warnings.lock() = warnings;
-    }
-
-    /// Returns the records, after it has noted a replaced file that a task still writes to. That ends with the task.
-    fn records_for(&self, path: &Path) -> Result<Arc<[Kept]>> {
-        let (all, now) = (self.records()?, Tree::at(path));
-        for old in all.iter().filter(|it| it.path == path && it.is_open) {
-            if let Some(listing) = old.listing.with_displaced(&now) {
-                self.change(|all| {
-                    let same = all.iter_mut().filter(|it| *it == old);
-                    same.for_each(|it| it.listing = listing.clone());
-                })?;
-            }
-        }
-        self.records()
-    }
-
-    /// `knows_tasks` is false while the daemon may still adopt some.
-    fn look_at_open(&self, look: Look, knows_tasks: bool) {
-        let all = self.records().unwrap_or_default();
-        let open = all.iter().filter(|it| it.is_open).map(|it| it.path.clone());
-        let mut paths: BTreeSet<_> = open.collect();
-        paths.extend(self.used.lock().values().flatten().cloned());
-        for path in paths {
-            self.look(&path, look, !knows_tasks || self.is_used(&path));
-        }
-    }
-
-    /// Begins to watch a path of a task. It does not block.
-    pub(crate) fn begin(&self, task: TaskId, path: &Path) {
-        (self.used.lock().entry(task).or_default()).insert(path.to_owned());
-    }
-
-    /// Notes what an exited task has left in its paths. It does not block.
-    pub(crate) fn end(self: &Arc<Self>, task: TaskId) {
-        let paths = self.used.lock().remove(&task).unwrap_or_default();
-        for path in paths {
-            let this = self.clone();
-            tokio::task::spawn_blocking(move || this.look_around(&path));
-        }
-    }
-
-    /// Looks at all paths to which the tasks of this one could write.
-    fn look_around(&self, path: &Path) {
-        let all = self.records().unwrap_or_default();
-        let open = all
-            .iter()
-            .filter(|it| it.is_open && overlap(&it.path, path));
-        for path in BTreeSet::from_iter(open.map(|it| &*it.path).chain([path])) {
-            self.look(path, Look::Thorough, self.is_used(path));
-        }
-    }
-
-    /// Lists a path again for all of its records. `stays_open` says that tasks go on writing.
-    fn look(&self, path: &Path, look: Look, stays_open: bool) {
-        let recorded = self.records_for(path).and_then(|all| {
-            let (now, seen) = (Tree::at(path), self.seen(path));
-            let own = all.iter().filter(|it| it.path == path);
-            let next = |old| Some((old, self.next(old, &now, look, (&seen, stays_open))?));
-            let news = Vec::from_iter(own.filter_map(next));
-
-            self.change(|all| {
-                // A record that has changed meanwhile knows better, and a task may have begun.
-                for (old, new) in news {
-                    if let Some(known) = all.iter_mut().find(|it| *it == old)
-                        && (new.is_open || !new.is_in_place() || !self.is_used(path))
-                    {
-                        *known = new;
-                    }
-                }
-            })
-        });
-        if let Err(error) = recorded {
-            self.writes.lock().forget(path);
-            tracing::debug!(%error, "cannot record the files of a path");
-        }
-    }
-
-    /// Returns the record after a look, if that is worth one.
-    fn next(
-        &self,
-        old: &Kept,
-        now: &Tree,
-        look: Look,
-        (seen, stays_open): (&Seen, bool),
-    ) -> Option<Kept> {
-        if !old.is_in_place() {
-            // What is known of the last writes has to outlast this daemon.
-            let is_open = old.is_open && !seen.is_quiet;
-            return Some(Kept {
-                is_open,
-                ..old.clone()
-            });
-        }
-
-        let last = &old.listing;
-        let is_worth = match look {
-            _ if old.is_open != stays_open => true,
-            Look::Thorough => true,
-            Look::Passing if !last.is_written() => {
-                !seen.is_quiet || last.entries <= MAX_PASSING_ENTRIES
-            }
-            Look::Passing => last.entries <= MAX_PASSING_ENTRIES && last.has_news(now),
-        };
-        if !is_worth || old.harm(now, seen).is_some() {
-            return None;
-        }
-
-        let listing = self.list(&old.path, last, old.is_open || stays_open, stays_open);
-        Some(Kept {
-            listing,
-            is_open: stays_open,
-            ..old.clone()
-        })
-    }
-
-    /// Lists a path after it is watched, so that no write falls between the two.
-    fn list(&self, path: &Path, last: &Listing, by_tasks: bool, stays_open: bool) -> Listing {
-        if !stays_open {
-            let listing = last.next(&Tree::at(path), by_tasks);
-            self.watch_edits(path, &listing);
-            return listing;
-        }
-        self.edits.lock().forget(path);
-        let before = Tree::at(path);
-        self.writes.lock().watch(path, &before.scan().directories);
-        last.next(&Tree::at(path), by_tasks)
     }
 
     /// Returns the reason why the path of a record lacks its files, unless a person has accepted that.
@@ -393,7 +203,6 @@ impl KeptPaths {
     pub(crate) fn note(&self, writer: Writer, path: &Path) -> Result<()> {
         let checked = identity(path);
         self.check(writer.service, path)?;
-        self.open_around(path)?;
         let (all, now, seen) = (self.records()?, Tree::at(path), self.seen(path));
         let is_whole = |it: &&Kept| it.path == path && it.harm(&now, &seen).is_none();
         let is_moved = |it: &&Kept| {
@@ -434,17 +243,6 @@ impl KeptPaths {
         })
     }
 
-    /// Notes that tasks can write to the paths within and around this one.
-    fn open_around(&self, path: &Path) -> Result<()> {
-        let all = self.records()?;
-        let closed = all.iter().filter(|it| !it.is_open && it.path != path);
-        let around = closed.filter(|it| overlap(&it.path, path) && it.is_in_place());
-        for other in BTreeSet::from_iter(around.map(|it| &it.path)) {
-            self.look(other, Look::Thorough, true);
-        }
-        Ok(())
-    }
-
     /// Checks and records the paths of a prepared task again, since it may have waited long for its start.
     pub(crate) async fn confirm(
         self: Arc<Self>,
@@ -481,6 +279,8 @@ impl KeptPaths {
             let is_known =
                 |all: &[Kept], service, path: &Path| all.iter().any(|it| it.is_of(service, path));
             let mut new = Vec::new();
+            let running = paths.iter().map(|it| &it.1).filter(|it| self.is_used(it));
+            let running = BTreeSet::from_iter(running.cloned());
             for (writer, path) in paths {
                 if !is_known(&known, writer.service, &path) {
                     let listing = Listing::default().next(&Tree::at(&path), false);
@@ -494,6 +294,9 @@ impl KeptPaths {
             self.change(|all| {
                 new.retain(|it| !is_known(all, it.writer.service, &it.path));
                 all.extend(new);
+                // A task that is adopted late has had its path all the time.
+                let used = all.iter_mut().filter(|it| running.contains(&it.path));
+                used.for_each(|it| it.is_open = true);
             })
         })
         .await?

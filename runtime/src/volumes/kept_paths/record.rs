@@ -32,6 +32,9 @@ pub(super) struct Kept {
     #[serde(flatten)]
     pub writer: Writer,
     pub path: PathBuf,
+    /// The same without symbolic links; empty if it did not exist.
+    #[serde(default)]
+    pub real: PathBuf,
     /// Where its file system was mounted.
     pub disk: Option<PathBuf>,
     /// For a path that is not meant to outlast a boot.
@@ -66,6 +69,10 @@ pub(super) fn acceptance(path: &Path) -> PathBuf {
     path.with_file_name(format!(".wsw-accept-{}-{inode}", name.display()))
 }
 
+pub(super) fn overlap(one: &Path, other: &Path) -> bool {
+    one.starts_with(other) || other.starts_with(one)
+}
+
 fn is_mount_point(path: &Path) -> bool {
     let status = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
     status.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
@@ -98,7 +105,13 @@ impl Kept {
             parent: path.parent().and_then(identity),
             listing,
             is_open: false,
+            real,
         }
+    }
+
+    /// True if a task of this path can write to its files.
+    pub fn overlaps(&self, path: &Path) -> bool {
+        overlap(&self.path, path) || (self.real.is_absolute() && overlap(&self.real, path))
     }
 
     pub fn is_of(&self, service: ServiceId, path: &Path) -> bool {

@@ -1,5 +1,6 @@
 //! What people and their tools do to a project, and whether its service starts afterwards.
 
+use super::looks::Look;
 use super::*;
 use std::fs;
 use std::process::Command;
@@ -55,7 +56,7 @@ impl Shop {
 
     fn start(&self) {
         self.kept.check(ServiceId::default(), &self.path).unwrap();
-        self.kept.begin(TaskId::default(), &self.path);
+        self.kept.open(TaskId::default(), &self.path).unwrap();
         let stack = Some("shop".to_owned());
         let writer = Writer {
             stack,
@@ -222,6 +223,8 @@ fn a_stopped_database_may_be_edited_and_lose_its_companions() {
         }
         shop.run("cd shop/db; rm rows-wal app.log; exec 3<>rows; head -c 99 <&3 >/dev/null; echo row >&3");
         assert!(!shop.waits());
+        shop.restart_daemon();
+        assert!(!shop.waits());
         shop.run("cp seed shop/db/rows");
         assert!(shop.waits());
     }
@@ -284,6 +287,17 @@ fn a_copy_beside_a_task_is_told_from_its_own_compaction() {
 }
 
 #[test]
+fn a_task_may_copy_its_files_in_and_work_its_queue_off() {
+    let shop = Shop::running("db");
+    shop.write("db/dump");
+    shop.run("seq 99 >shop/db/app.db");
+    shop.look();
+    shop.run(&format!("{ROWS} >new"));
+    shop.run("cp -p new shop/db/next; mv shop/db/next shop/db/dump; echo seed >shop/db/app.db");
+    assert!(!shop.waits());
+}
+
+#[test]
 fn a_task_with_the_only_copy_is_reported_and_remembered() {
     let shop = stopped_database();
     shop.start();
@@ -308,6 +322,13 @@ fn a_task_of_the_directory_above_may_replace_the_files() {
     shop.run("cp seed shop/db/rows");
     shop.stop();
     shop.path = inner;
+    assert!(!shop.waits());
+
+    // So may any container, under any name.
+    shop.run("ln -s shop/db link");
+    let link = shop.top.path().join("link");
+    shop.kept.open(TaskId::default(), &link).unwrap();
+    shop.run(&format!("{ROWS} >link/rows"));
     assert!(!shop.waits());
 }
 

@@ -11,7 +11,7 @@ use std::io::{Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use wsw_archive::{Root, files};
+use wsw_archive::{Node, Root, files};
 
 /// Entries below a directory that are listed, the uppermost first.
 const MAX_LISTED: usize = 10_000;
@@ -179,13 +179,27 @@ impl Tree {
         }
     }
 
-    fn read_ends(&self, name: &str, bytes: u64) -> Option<Vec<u8>> {
+    fn find(&self, name: &str) -> Option<Node> {
         let (directory, name) = match name {
             "" => (self.path.parent()?, self.path.file_name()?.to_str()?),
             _ => (&*self.path, name),
         };
-        let found = Root::open(directory).ok()?.without_symlinks().find(name);
-        let node = found.ok()?;
+        Root::open(directory)
+            .ok()?
+            .without_symlinks()
+            .find(name)
+            .ok()
+    }
+
+    /// Makes a file outlast a power cut. One that cannot be read is not known by its content anyway.
+    pub fn sync(&self, name: &str) {
+        if let Some(file) = self.find(name).and_then(|it| it.read().ok()) {
+            let _ = file.sync_all();
+        }
+    }
+
+    fn read_ends(&self, name: &str, bytes: u64) -> Option<Vec<u8>> {
+        let node = self.find(name)?;
         let mut content = node.read_up_to(SAMPLE_BYTES).ok()?;
 
         let mut rest = node.read().ok()?;

@@ -1,16 +1,19 @@
 //! Files of writable paths follow the project, with a daemon on another machine. Requires root.
 
-use crate::harness::gateway::Kind;
+use crate::harness::gateway::{Kind, store};
 use crate::harness::git::git;
 use crate::harness::project::{PATIENT, Project};
-use crate::harness::{Cluster, Node, for_each_kind, run};
+use crate::harness::{
+    Cluster, Node, Prerequisite::Program, for_each_kind, require, run, until_value,
+};
 use std::fs;
 use std::path::PathBuf;
 
 for_each_kind!(
     edits_arrive_go_back_and_stop_at_a_conflict,
     file_that_git_ignores_later_stays,
-    rollback_restarts_a_service_that_shares_the_files
+    rollback_restarts_a_service_that_shares_the_files,
+    moved_and_restored_volumes_go_on_following
 );
 
 fn conf_volume(node: &Node) -> PathBuf {
@@ -45,7 +48,7 @@ fn edits_arrive_go_back_and_stop_at_a_conflict(kind: Kind) {
     let has = |word: &str| {
         let task = node.running("app_web").into_keys().next().unwrap();
         let log = || node.line(&format!("service logs --raw {task}")).ok();
-        crate::harness::until_value(word, log, |it| it.contains(word));
+        until_value(word, log, |it| it.contains(word));
         assert_eq!(read("a").trim(), word);
     };
     fs::write(conf.join("rows"), "of a task").unwrap();
@@ -128,4 +131,70 @@ fn rollback_restarts_a_service_that_shares_the_files(kind: Kind) {
     assert_ne!(node.wait_running("app_second", 1), before);
     let found = fs::read_to_string(conf_volume(node).join("a"));
     assert_eq!(found.unwrap(), "good");
+
+    // A release of one service has the same files for both.
+    deploy("bad", works, "*fast").ok();
+    project.write("conf/a", "partial");
+    run(&mut project.over_ssh(node, "--yes first")).ok();
+    deploy("last", works, "*fast").ok();
+    node.line("stack rollback app").ok();
+    let found = fs::read_to_string(conf_volume(node).join("a"));
+    assert_eq!(found.unwrap(), "partial");
+}
+
+fn moved_and_restored_volumes_go_on_following(kind: Kind) {
+    require!(Program("restic"));
+    let cluster = Cluster::of(1);
+    kind.load(&cluster);
+    let (node, worker) = (&cluster.manager, &cluster.workers[0]);
+    let (project, backups) = (Project::new(""), tempfile::tempdir().unwrap());
+    let works = match kind {
+        Kind::Container => "image: eon01/infinite, stop_signal: SIGKILL",
+        Kind::Wasm => "image: files, command: wait",
+    };
+    store(node, "secret", "key", "RESTIC_PASSWORD=word");
+    project.compose(&format!(
+        "services: {{web: {{{works}, volumes: ['./conf:/conf'], deploy: *fast,
+  labels: {{wsw.volume.backup: '0 0 1 1 *', wsw.volume.backup.to: '{}', wsw.volume.backup.secret: key}}}}}}",
+        backups.path().display()
+    ));
+    let deploy = |word: &str| {
+        let _ = ["conf/a", "conf/b"].map(|it| project.write(it, word));
+        run(&mut project.over_ssh(node, "--yes")).ok()
+    };
+    let pause = |how: &str| {
+        node.line(&format!("node update --availability {how} {}", worker.id()))
+            .ok()
+    };
+    pause("pause");
+    deploy("first");
+    pause("active");
+    let volume = node.line("volume ls --cluster -q").ok().trim().to_owned();
+    let read = |home: &Node| {
+        ["a", "b"].map(|it| fs::read_to_string(home.volume(&volume).join(it)).unwrap_or_default())
+    };
+    node.line(&format!("volume backup {volume}")).ok();
+    deploy("second");
+
+    node.line(&format!("volume restore --force {volume}")).ok();
+    node.wait_running("app_web", 1);
+    until_value(
+        "the project's files",
+        || read(node),
+        |it| it == &["second", "second"],
+    );
+    assert!(deploy("second").ends_with("Nothing to change.\n"));
+
+    fs::write(node.volume(&volume).join("a"), "of a task").unwrap();
+    node.line(&format!("volume move {volume} {}", worker.id()))
+        .ok();
+    node.wait_running("app_web", 1);
+    let rollback = node.line("stack rollback app");
+    assert!(
+        rollback.err.contains("have not gone back: a\n"),
+        "{}",
+        rollback.err
+    );
+    rollback.ok();
+    assert_eq!(read(worker), ["of a task", "first"]);
 }

@@ -50,9 +50,15 @@ fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
     let problems = site.line("service why app_till").out;
     assert!(problems.contains("keeps its earlier version"), "{problems}");
 
+    let again = project.deploy(&site).failed();
+    assert!(
+        again.contains("Release 2 of app is partly rolled back"),
+        "{again}"
+    );
+
     write(&format!("{good}, environment: [V=3]"));
     project.deploy(&site).ok();
-    site.wait_release("3 complete");
+    site.wait_release("2 partly rolled back, 3 complete");
 }
 
 fn release_whose_files_a_returning_node_refuses_is_not_complete(kind: Kind) {

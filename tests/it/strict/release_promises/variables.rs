@@ -54,6 +54,14 @@ fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
         assert!(log.contains(own) && !log.contains(other), "{log}");
     }
 
+    // No service uses it yet, and a later rollback keeps it.
+    let early = site.line("source env set app EARLY=1").ok();
+    assert!(early.ends_with("as release 5.\n"), "{early}");
+    repository.commit(&[("page", "three")]);
+    site.line("source sync app").ok();
+    site.line("stack rollback app").ok();
+    assert_eq!(site.line("source env ls app").ok(), "EARLY\n");
+
     site.line("source env set app WORD=again").ok();
     site.line("source env rm app WORD").ok();
     assert_eq!(word(), "WORD=stored");

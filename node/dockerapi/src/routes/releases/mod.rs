@@ -170,10 +170,8 @@ pub async fn create(mut call: Call) -> Answer {
     images::check_use(&call, &view, &request, &trial.parts).await?;
     let mut plan = trial.plan(&view, number);
     // After a failure, a release without changes records that the stack is as it is meant to be.
-    if view
-        .last_release(&call.name)
-        .is_some_and(|it| it.head.has_failed())
-    {
+    let has_failed = (view.last_release(&call.name)).is_some_and(|it| it.head.has_failed());
+    if has_failed || changes_variables(&call, &view, request.restores) {
         plan.number = number;
     }
     warnings.extend(images::review(&call, &view, &request, &trial.parts).await?);
@@ -200,6 +198,21 @@ pub async fn create(mut call: Call) -> Answer {
         call.write(write).await?;
     }
     call::ok(&plan)
+}
+
+/// True if a release would give the stack's source other single variables, even ones that no service uses yet.
+fn changes_variables(call: &Call, view: &Store, restores: Option<u64>) -> bool {
+    let Some(source) = view.source(&call.name) else {
+        return false;
+    };
+    let compared = match restores {
+        Some(number) => view.release(&call.name, number),
+        None if call.user.as_ref().is_some_and(|it| it.is_source()) => {
+            view.running_release(&call.name)
+        }
+        None => None,
+    };
+    compared.is_some_and(|it| it.head.variables != source.variables)
 }
 
 fn head(

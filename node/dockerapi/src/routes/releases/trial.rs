@@ -15,6 +15,7 @@ use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::gateway::traefik;
+use wsw_api::labels::PROJECT_FILES;
 use wsw_api::payload::{Payload, PayloadKind, PayloadSpec, VERSION_OF};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::{NetworkSwap, Part, State, Step};
@@ -99,6 +100,7 @@ impl Trial {
                 .entry(service.name().to_owned())
                 .or_insert((spec, None));
         }
+        share_project_files(request, &mut wanted);
         trial
             .place(call, (view, &mut copy), request, &mut wanted)
             .await?;
@@ -460,6 +462,23 @@ impl Trial {
 }
 
 type Wanted = BTreeMap<String, (Option<ServiceSpec>, Option<RegistryAuth>)>;
+
+/// Gives the services that a release keeps the version of the files that they share with its own. Otherwise their next
+/// start, or a rollback to this release, would bring the earlier files back.
+fn share_project_files(request: &ReleaseRequest, wanted: &mut Wanted) {
+    let labels = (request.services().iter()).flat_map(|it| it.spec().task().container().labels());
+    let files = BTreeMap::from_iter(labels.filter(|it| it.0.starts_with(PROJECT_FILES)));
+    for spec in wanted.values_mut().filter_map(|it| it.0.as_mut()) {
+        for (name, value) in &mut spec.task.container.labels {
+            if let Some(new) = files
+                .get(name)
+                .filter(|_| request.kept().contains(&spec.annotations.name))
+            {
+                value.clone_from(new);
+            }
+        }
+    }
+}
 
 /// Refuses a secret that a route cannot use as its certificate; returns warnings.
 fn trial_of_certificates(call: &Call, copy: &Store, part: &Part) -> Result<Vec<String>, Error> {
