@@ -117,16 +117,13 @@ fn assert_order(node: &Node, commits: &[String]) -> Vec<usize> {
 fn new_leader_replaces_only_what_a_commit_changes(kind: Kind) {
     require!(Root, Program("git"));
     let repository = Repository::new();
-    let compose = match kind {
-        Kind::Container => project(kind, &repository),
-        Kind::Wasm => project(kind, &repository).replace("../page:/page", "../pages:/pages"),
-    };
+    let compose = project(kind, &repository);
     if kind == Kind::Container {
         let built = "FROM eon01/infinite AS built\nCOPY page /\nRUN head -c 8 /dev/urandom >>/page";
         let dockerfile = format!("{built}\nFROM eon01/infinite\nCOPY --from=built /page /www/");
         repository.write("Dockerfile", dockerfile);
     }
-    let page = |text| [("page", text), ("pages/page", text)];
+    let page = |text| [("page", text)];
     repository.write("deploy/compose.yaml", compose);
     repository.commit(&page("one"));
     let (mut managers, _server, _net) = three_managers(&repository);
