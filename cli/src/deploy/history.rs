@@ -177,7 +177,7 @@ fn describe(release: &ReleaseSummary) -> String {
     plan::plain(&format!("release {} ({age} ago{origin})", release.number))
 }
 
-/// Returns the release before the one that runs; after a pause, the last that completed.
+/// Returns the last release that has failed nowhere before the one that runs; after a pause, the last that completed.
 fn previous(all: &[ReleaseSummary]) -> Option<u64> {
     let mut effective = all
         .iter()
@@ -190,7 +190,9 @@ fn previous(all: &[ReleaseSummary]) -> Option<u64> {
     let origin = origins.map(|it| it.restores).filter(|it| *it > 0).last();
     let origin = origin.filter(|_| current.state == ReleaseState::Complete);
     let is_earlier = |it: &&ReleaseSummary| {
-        it.state == ReleaseState::Complete && it.number < origin.unwrap_or(current.number)
+        it.state == ReleaseState::Complete
+            && it.reach.is_none()
+            && it.number < origin.unwrap_or(current.number)
     };
     effective.find(is_earlier).map(|it| it.number)
 }

@@ -106,7 +106,10 @@ impl<'a> Copy<'a> {
                 "the files of the conflict that --force has passed are equal",
             ),
             true if starts || waiting.is_empty() => return None,
-            true => (&waiting, "a task starts with this version"),
+            true => (
+                &waiting,
+                "one of its tasks starts, as after wsw service restart",
+            ),
         };
         Some(format!(
             "{field}: volume {volume} lacks the changes of {} until {until}",

@@ -197,7 +197,7 @@ fn outcome(stack: &str, release: &ReleaseSummary, logs: &[String]) -> Result<(),
             "Release {number} of {stack} is pending: {remark}."
         )),
         (ReleaseState::Complete, Some(_)) => Err(Error::Plain(format!(
-            "Release {number} of {stack} is partly rolled back: {remark}"
+            "Release {number} of {stack} is partly rolled back: {remark}\nwsw service ps shows the cause. After you have removed it, try again with wsw service update --force."
         ))),
         _ => Err(Error::Plain(failure(stack, release, logs))),
     }

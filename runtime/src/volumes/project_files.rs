@@ -41,10 +41,18 @@ struct Record {
     programs: Option<BTreeSet<String>>,
     /// The last one is that of the base.
     earlier: Vec<String>,
-    /// Conflicts that a person has accepted, and what the files had that were not changed because of them.
-    accepted: BTreeSet<String>,
-    skipped: BTreeMap<String, Option<String>>,
+    waiver: Waiver,
     left: Vec<String>,
+}
+
+/// Changes of the base that the volume has not got, because some of them were conflicts. It ends when these are gone,
+/// or the project changes one of the files again.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Waiver {
+    conflicts: BTreeSet<String>,
+    /// What the project had given to each file before.
+    earlier: BTreeMap<String, Option<String>>,
 }
 
 /// The project's files for one volume of a task.
@@ -122,17 +130,32 @@ impl Follower {
         }))
     }
 
-    /// Returns the skipped changes that arrive with a version: all, once the accepted conflicts are gone.
-    fn unskipped(&self, new: &Version) -> io::Result<Vec<&String>> {
-        let mut is_resolved = true;
-        for name in &self.record.accepted {
-            is_resolved &= self.digest(name)?.as_ref() == new.files.get(name);
+    fn is_waived(&self, new: &Version) -> io::Result<bool> {
+        let (Waiver { conflicts, earlier }, base) = (&self.record.waiver, &self.record.base);
+        let stays = |name| base.as_ref().and_then(|it| it.files.get(name)) == new.files.get(name);
+        if earlier.keys().all(stays) {
+            for name in conflicts {
+                if self.digest(name)?.as_ref() != new.files.get(name) {
+                    return Ok(true);
+                }
+            }
         }
-        let base = self.record.base.as_ref();
-        let is_changed =
-            |name: &String| base.and_then(|it| it.files.get(name)) != new.files.get(name);
-        let skipped = self.record.skipped.keys();
-        Ok(skipped.filter(|it| is_resolved || is_changed(it)).collect())
+        Ok(false)
+    }
+
+    /// Skips all changes of a merge.
+    fn waive(&mut self, merge: &Merge, new: &Version) -> io::Result<()> {
+        let base = self.base_for(new)?.unwrap_or_default();
+        if !self.is_waived(new)? {
+            self.record.waiver = Waiver::default();
+        }
+        // Files that were not in Git stay as data.
+        let removed = (merge.removed.iter()).filter(|_| base.is_tracked && new.is_tracked);
+        let all = merge.conflicts.iter().chain(&merge.written).chain(removed);
+        let Waiver { conflicts, earlier } = &mut self.record.waiver;
+        earlier.extend(all.map(|it| (it.clone(), base.files.get(it).cloned())));
+        conflicts.extend(merge.conflicts.iter().cloned());
+        Ok(())
     }
 
     /// Returns what the files had when the project last gave them to the volume.
@@ -140,12 +163,10 @@ impl Follower {
         let Some(mut base) = self.record.base.clone() else {
             return Ok(None);
         };
-        for name in self.unskipped(new)? {
-            set(
-                &mut base,
-                name,
-                self.record.skipped.get(name).cloned().flatten(),
-            );
+        if !self.is_waived(new)? {
+            for (name, digest) in &self.record.waiver.earlier {
+                set(&mut base, name, digest.clone());
+            }
         }
         // Whatever an unfinished file has is the base, since no task has written it.
         for name in &self.record.unfinished {
@@ -157,9 +178,11 @@ impl Follower {
     fn merge(&self, new: &Version) -> io::Result<Merge> {
         let base = self.base_for(new)?;
         let mut merge = Merge::of(base.as_ref(), new, |name| self.digest(name))?;
-        let unskipped = self.unskipped(new)?;
-        let skipped = self.record.skipped.keys();
-        merge.skipped = Vec::from_iter(skipped.filter(|it| !unskipped.contains(it)).cloned());
+        if self.is_waived(new)? {
+            let Waiver { conflicts, earlier } = &self.record.waiver;
+            let skipped = earlier.keys().filter(|it| !conflicts.contains(*it));
+            merge.skipped = skipped.cloned().collect();
+        }
         merge.left.clone_from(&self.record.left);
 
         let Merge {
@@ -207,19 +230,20 @@ impl Follower {
     }
 
     /// Records that the volume has got a version, except for the conflicts, which the next release meets again.
-    fn finish(&mut self, mut new: Version, merge: Merge) -> io::Result<()> {
-        let base = self.base_for(&new)?;
-        self.record
-            .skipped
-            .retain(|name, _| merge.skipped.contains(name));
-        if self.record.skipped.is_empty() {
-            self.record.accepted.clear();
+    fn finish(
+        &mut self,
+        mut new: Version,
+        base: Option<&Version>,
+        conflicts: Vec<String>,
+    ) -> io::Result<()> {
+        for name in &conflicts {
+            set(
+                &mut new,
+                name,
+                base.and_then(|it| it.files.get(name)).cloned(),
+            );
         }
-        for name in &merge.conflicts {
-            let earlier = base.as_ref().and_then(|it| it.files.get(name));
-            set(&mut new, name, earlier.cloned());
-        }
-        self.record.left = merge.conflicts;
+        self.record.left = conflicts;
         self.record.base = Some(new);
         self.record.unfinished.clear();
         self.save()
@@ -227,31 +251,19 @@ impl Follower {
 
     /// Lets the next task start with a version, although the volume loses no file and no change of a task.
     fn accept(&mut self, new: Version) -> io::Result<()> {
-        let (merge, base) = (self.merge(&new)?, self.base_for(&new)?);
-        let Record {
-            accepted, skipped, ..
-        } = &mut self.record;
-        skipped.retain(|name, _| merge.skipped.contains(name));
-        self.record.base = Some(match base {
+        let merge = self.merge(&new)?;
+        let next = match self.base_for(&new)? {
             Some(mut base) if merge.conflicts.is_empty() => {
+                if !self.is_waived(&new)? {
+                    self.record.waiver = Waiver::default();
+                }
                 (merge.removed.iter()).for_each(|name| set(&mut base, name, None));
                 base
             }
-            Some(base) => {
-                accepted.extend(merge.conflicts);
-                let removed = merge
-                    .removed
-                    .iter()
-                    .filter(|_| base.is_tracked && new.is_tracked);
-                let changes = merge.written.iter().chain(removed);
-                skipped.extend(changes.map(|it| (it.clone(), base.files.get(it).cloned())));
-                new
-            }
+            Some(_) => self.waive(&merge, &new).map(|()| new)?,
             None => new,
-        });
-        self.record.left.clear();
-        self.record.unfinished.clear();
-        self.save()
+        };
+        self.finish(next, None, Vec::new())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -374,7 +386,7 @@ impl Volumes {
         let record = &follower.record;
         let start = (wanted.image.clone(), wanted.restarts);
         let may_catch_up =
-            !record.skipped.is_empty() && record.earlier.last() == Some(&wanted.image);
+            !record.waiver.earlier.is_empty() && record.earlier.last() == Some(&wanted.image);
         if record.applied.get(&wanted.service) == Some(&start)
             && record.unfinished.is_empty()
             && !may_catch_up
@@ -418,6 +430,16 @@ impl Volumes {
             merge.conflicts.append(&mut merge.removed);
         }
 
+        // Files that were kept together stay so, and those of a copy are from one moment.
+        let base = follower.base_for(&new)?;
+        if !merge.conflicts.is_empty() && (is_copy || !follower.record.waiver.earlier.is_empty()) {
+            follower.waive(&merge, &new)?;
+            (merge.written, merge.removed) = Default::default();
+        } else if !follower.is_waived(&new)? {
+            follower.record.base.clone_from(&base);
+            follower.record.waiver = Waiver::default();
+        }
+
         let changed = merge.written.iter().chain(&merge.removed);
         follower.record.unfinished.extend(changed.cloned());
         if !follower.record.unfinished.is_empty() {
@@ -443,15 +465,17 @@ impl Volumes {
         earlier.push(wanted.image.clone());
         earlier.drain(..earlier.len().saturating_sub(MAX_EARLIER));
         let images = earlier.join(" ");
-        follower.finish(new, merge)?;
+        follower.finish(new, base.as_ref(), merge.conflicts)?;
 
-        // Without it, the next release finds each difference of a copy to be a conflict.
-        let _ = rustix::fs::setxattr(
-            &follower.data,
-            IMAGES,
-            images.as_bytes(),
-            XattrFlags::empty(),
-        );
+        if follower.record.waiver.earlier.is_empty() {
+            // Without it, the next release finds each difference of a copy to be a conflict.
+            let _ = rustix::fs::setxattr(
+                &follower.data,
+                IMAGES,
+                images.as_bytes(),
+                XattrFlags::empty(),
+            );
+        }
         Ok(())
     }
 }

@@ -162,10 +162,16 @@ pub(super) fn restore_variables(view: &Store, release: &Release) -> Option<Chang
     let source = view
         .source(&release.stack)
         .filter(|_| release.restores.is_some())?;
-    let restored = Source {
-        variables: release.variables.clone(),
-        ..(**source).clone()
-    };
+    // A variable that no release has deployed yet stays.
+    let running = &view.running_release(&release.stack)?.head.variables;
+    let mut restored = (**source).clone();
+    let names = running.keys().chain(release.variables.keys());
+    for name in names.filter(|it| running.get(*it) != release.variables.get(*it)) {
+        match release.variables.get(name) {
+            Some(value) => restored.variables.insert(name.clone(), value.clone()),
+            None => restored.variables.remove(name),
+        };
+    }
     (restored != **source)
         .then(|| Change::SetSource(source.stack.clone(), Some(Arc::new(restored))))
 }

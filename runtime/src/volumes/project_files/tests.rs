@@ -81,27 +81,48 @@ fn files_follow_a_release_and_its_rollback_beside_those_of_tasks() {
     assert_eq!([next.left, next.conflicts], [["a"], ["a"]]);
 }
 
-#[test]
-fn skipped_changes_arrive_when_their_conflict_is_gone_or_they_change_again() {
+/// Returns a volume whose task has changed `a`, and whose second version was forced.
+fn forced() -> Shop {
     let shop = Shop::new();
-    shop.start("web", "1", &["a", "b", "c"]).unwrap();
+    shop.start("web", "1", &["a", "b"]).unwrap();
     fs::write(shop.path("a"), "own").unwrap();
-    assert!(shop.start("web", "2", &["a", "b", "c"]).is_err());
+    assert!(shop.start("web", "2", &["a", "b"]).is_err());
     shop.compare("2", true);
     shop.start("web", "2", &[]).unwrap();
-    assert_eq!(shop.show(), "a=own b=1 c=1");
-    assert_eq!(shop.compare("2", false).skipped, ["b", "c"]);
+    assert_eq!(shop.show(), "a=own b=1");
+    shop
+}
 
-    let files = |image: &str| shop.0.path().join(image).join(IN_IMAGE);
-    fs::create_dir(shop.0.path().join("3")).unwrap();
-    fs::rename(files("2"), files("3")).unwrap();
-    shop.start("web", "3", &["b"]).unwrap();
-    assert_eq!(shop.show(), "a=own b=3 c=1");
-
+#[test]
+fn skipped_changes_arrive_when_their_conflict_is_gone() {
+    let shop = forced();
+    assert_eq!(shop.compare("2", false).skipped, ["b"]);
     fs::write(shop.path("a"), "2").unwrap();
-    assert_eq!(shop.compare("3", false).written, ["c"]);
-    shop.start("cron", "3", &[]).unwrap();
-    assert_eq!(shop.show(), "a=2 b=3 c=2");
+    shop.start("web", "2", &[]).unwrap();
+    assert_eq!(shop.show(), "a=2 b=2");
+}
+
+#[test]
+fn skipped_changes_stay_skipped_through_rollbacks_and_copies() {
+    let shop = forced();
+    shop.start("web", "1", &[]).unwrap();
+    assert_eq!(shop.compare("1", false), Merge::default());
+    assert_eq!(shop.compare("2", false).conflicts, ["a"]);
+
+    let shop = forced();
+    assert!(shop.start("web", "3", &["a", "b"]).is_err());
+    shop.compare("3", true);
+    shop.start("web", "3", &[]).unwrap();
+    shop.start("web", "2", &[]).unwrap();
+    assert_eq!(shop.show(), "a=own b=1");
+
+    let shop = forced();
+    fs::remove_file(shop.path("..").join(RECORD)).unwrap();
+    for service in ["web", "cron"] {
+        shop.start(service, "2", &[]).unwrap();
+    }
+    let next = shop.compare("2", false);
+    assert_eq!([next.conflicts, next.written], [["a"], ["b"]]);
 }
 
 #[test]

@@ -59,6 +59,8 @@ fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
     write(&format!("{good}, environment: [V=3]"));
     project.deploy(&site).ok();
     site.wait_release("2 partly rolled back, 3 complete");
+    let back = site.line("stack rollback --dry-run app").ok();
+    assert!(back.starts_with("Going back to release 1 ("), "{back}");
 }
 
 fn release_whose_files_a_returning_node_refuses_is_not_complete(kind: Kind) {

@@ -59,8 +59,11 @@ fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
     assert!(early.ends_with("as release 5.\n"), "{early}");
     repository.commit(&[("page", "three")]);
     site.line("source sync app").ok();
+    site.line("source pause app").ok();
+    site.line("source env set app LATER=1").ok();
     site.line("stack rollback app").ok();
-    assert_eq!(site.line("source env ls app").ok(), "EARLY\n");
+    assert_eq!(site.line("source env ls app").ok(), "EARLY\nLATER\n");
+    site.line("source resume app").ok();
 
     site.line("source env set app WORD=again").ok();
     site.line("source env rm app WORD").ok();

@@ -46,7 +46,9 @@ impl Rollout {
         let runs = |it: &&Arc<Task>| it.status.state == TaskState::Running;
         old.retain(runs);
         let last = old.iter().max_by_key(|it| (it.slot, it.node));
-        let last = last.filter(|_| !new.is_empty())?.id;
+        // A single replica that has to stop first cannot wait.
+        let has_other = !new.is_empty() || self.backlog.outdated.len() > 1;
+        let last = last.filter(|_| has_other)?.id;
 
         let first = new
             .into_iter()

@@ -200,19 +200,17 @@ pub async fn create(mut call: Call) -> Answer {
     call::ok(&plan)
 }
 
-/// True if a release would give the stack's source other single variables, even ones that no service uses yet.
+/// True if a release has other single variables than the running one, even ones that no service uses yet.
 fn changes_variables(call: &Call, view: &Store, restores: Option<u64>) -> bool {
-    let Some(source) = view.source(&call.name) else {
-        return false;
-    };
-    let compared = match restores {
-        Some(number) => view.release(&call.name, number),
+    let wanted = match restores {
+        Some(number) => (view.release(&call.name, number)).map(|it| &it.head.variables),
         None if call.user.as_ref().is_some_and(|it| it.is_source()) => {
-            view.running_release(&call.name)
+            view.source(&call.name).map(|it| &it.variables)
         }
         None => None,
     };
-    compared.is_some_and(|it| it.head.variables != source.variables)
+    let running = view.running_release(&call.name);
+    (wanted.zip(running)).is_some_and(|(wanted, it)| *wanted != it.head.variables)
 }
 
 fn head(

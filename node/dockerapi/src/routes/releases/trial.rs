@@ -15,7 +15,7 @@ use std::sync::Arc;
 use wsw_api::automation::STACK;
 use wsw_api::control::Write;
 use wsw_api::gateway::traefik;
-use wsw_api::labels::PROJECT_FILES;
+use wsw_api::labels::{CRON, PROJECT_FILES};
 use wsw_api::payload::{Payload, PayloadKind, PayloadSpec, VERSION_OF};
 use wsw_api::registry::RegistryAuth;
 use wsw_api::release::{NetworkSwap, Part, State, Step};
@@ -468,7 +468,11 @@ type Wanted = BTreeMap<String, (Option<ServiceSpec>, Option<RegistryAuth>)>;
 fn share_project_files(request: &ReleaseRequest, wanted: &mut Wanted) {
     let labels = (request.services().iter()).flat_map(|it| it.spec().task().container().labels());
     let files = BTreeMap::from_iter(labels.filter(|it| it.0.starts_with(PROJECT_FILES)));
-    for spec in wanted.values_mut().filter_map(|it| it.0.as_mut()) {
+    // A change would run it again.
+    let runs_once =
+        |spec: &ServiceSpec| spec.mode.is_job() && !spec.annotations.labels.contains_key(CRON);
+    let specs = wanted.values_mut().filter_map(|it| it.0.as_mut());
+    for spec in specs.filter(|it| !runs_once(it)) {
         for (name, value) in &mut spec.task.container.labels {
             if let Some(new) = files
                 .get(name)
