@@ -183,9 +183,10 @@ impl Runtime {
         if let Ok(containers) = &self.containers {
             containers.close().await;
         }
-        let images = self.images.clone();
+        let (images, kept) = (self.images.clone(), self.volumes.kept.clone());
         // An error means that the daemon is shutting down already.
         let _ = files::blocking(move || images.flush()).await;
+        let _ = files::blocking(move || kept.record_edits()).await;
         self.payloads.close();
     }
 

@@ -9,31 +9,45 @@ use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Change {
-    #[default]
-    None,
+/// How a file has changed, if it has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change {
+    /// Nobody has read it before.
+    Unread,
+    /// Each program that wrote to it has read it first.
     Edited,
-    Overwritten,
+    Other,
 }
 
 #[derive(Debug, Default)]
 struct Watched {
     /// It was opened, and has not been read since.
-    is_unread: bool,
-    change: Change,
+    is_just_opened: bool,
+    was_read: bool,
+    /// None until the first write.
+    change: Option<Change>,
 }
 
 impl Watched {
     fn note(&mut self, event: ReadFlags) {
         if !event.contains(ReadFlags::MODIFY) {
-            self.is_unread = event.contains(ReadFlags::OPEN);
-        } else if self.change != Change::Overwritten {
-            self.change = match self.is_unread {
-                true => Change::Overwritten,
-                false => Change::Edited,
-            };
+            self.is_just_opened = event.contains(ReadFlags::OPEN);
+            self.was_read |= event.contains(ReadFlags::ACCESS);
+            return;
         }
+        self.change = Some(match self.change {
+            None if self.is_just_opened && !self.was_read => Change::Unread,
+            None | Some(Change::Edited) if self.is_just_opened => Change::Other,
+            change => change.unwrap_or(Change::Edited),
+        });
+    }
+
+    /// Without a write, it can only have been replaced or mapped into memory.
+    fn change(&self) -> Change {
+        self.change.unwrap_or(match self.was_read {
+            true => Change::Other,
+            false => Change::Unread,
+        })
     }
 }
 
@@ -67,20 +81,18 @@ impl Edits {
         }
     }
 
-    pub fn edited(&mut self, path: &Path) -> BTreeSet<String> {
+    pub fn changes(&mut self, path: &Path) -> BTreeMap<String, Change> {
         self.read_events();
-        let is_edited =
-            |watch| (self.files.get(watch)).is_some_and(|it| it.change == Change::Edited);
         let own = self.paths.get(path).into_iter().flatten();
-        let edited = own.filter(|(_, watch)| is_edited(*watch));
-        edited.map(|(name, _)| name.clone()).collect()
+        own.filter_map(|(name, watch)| Some((name.clone(), self.files.get(watch)?.change())))
+            .collect()
     }
 
     /// Returns the paths that have an edited file.
     pub fn edited_paths(&mut self) -> Vec<PathBuf> {
         self.read_events();
         let is_edited =
-            |watch| (self.files.get(watch)).is_some_and(|it| it.change == Change::Edited);
+            |watch| (self.files.get(watch)).is_some_and(|it| it.change == Some(Change::Edited));
         let edited = self
             .paths
             .iter()
@@ -107,7 +119,7 @@ impl Edits {
         let mut events = inotify::Reader::new(queue, &mut buffer);
         while let Ok(event) = events.next() {
             if event.events().contains(ReadFlags::QUEUE_OVERFLOW) {
-                (self.files.values_mut()).for_each(|it| it.change = Change::Overwritten);
+                (self.files.values_mut()).for_each(|it| it.change = Some(Change::Other));
             } else if let Some(file) = self.files.get_mut(&event.wd()) {
                 file.note(event.events());
             }

@@ -3,9 +3,10 @@
 //! While no task has the path, every change is somebody else's, and a loss unless it is an edit. Beside a task the
 //! kernel does not say who has changed a file. There a change is a loss only on evidence that no task has made it.
 
+use super::edits::Change;
 use super::tree::{Sample, Stamp, Tree, is_same};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
 /// Endings of logs, and of the files that SQLite removes as it closes a database.
@@ -59,8 +60,7 @@ pub(super) struct File {
 pub(super) struct Since<'a> {
     /// Tasks have had the path.
     pub by_tasks: bool,
-    /// Files whose only changes were edits.
-    pub edited: &'a BTreeSet<String>,
+    pub changes: &'a BTreeMap<String, Change>,
     /// When a person has written the project's Compose file, if that was after the last task's start.
     pub project_changed: Option<SystemTime>,
 }
@@ -85,6 +85,10 @@ impl File {
         self.origin == Origin::Task && self.sample.is_sqlite
     }
 
+    pub fn is_changed_in_place(&self) -> bool {
+        self.habit == Habit::InPlace || (self.habit == Habit::Unknown && self.is_database())
+    }
+
     pub fn is_replaced_by(&self, other: &Stamp) -> bool {
         !is_same(other.identity, self.stamp.identity)
     }
@@ -104,8 +108,10 @@ impl File {
         let is_older = other.modified < self.stamp.modified && changed > Some(self.stamp.modified);
         if self.is_replaced_by(other) {
             // Tasks replace files by copies too, and some do so just as the project is copied.
-            let is_unusual = self.habit == Habit::InPlace || !since.by_tasks;
-            return (other.is_copy() && (is_unusual || is_older))
+            let is_unusual = self.is_changed_in_place() || !since.by_tasks;
+            // SQLite never replaces a database, and a program that builds one anew does not write to it later.
+            return (self.sample.is_sqlite && self.habit == Habit::InPlace)
+                || (other.is_copy() && (is_unusual || is_older))
                 || (is_unusual && is_at_once(born, since.project_changed));
         }
         match since.by_tasks {
@@ -124,10 +130,23 @@ impl File {
             return true;
         }
 
+        // An editor reads a text, and `>>` keeps it.
+        let change = since
+            .changes
+            .get(name)
+            .filter(|_| is_data && !since.by_tasks);
+        let is_extended = || now.sample(name, &self.stamp) == self.sample;
+        if change == Some(&Change::Unread)
+            && other.bytes > 0
+            && (self.sample.is_binary || !is_extended())
+        {
+            return true;
+        }
+
         // No task can replace a file that is mounted by itself.
         let is_foreign = match is_replaced {
             true => name.is_empty() || (is_data && !since.by_tasks),
-            false => is_data && !since.by_tasks && !since.edited.contains(name),
+            false => is_data && !since.by_tasks && change != Some(&Change::Edited),
         };
         // A task that has worked its queue off leaves what it has found.
         let is_seed = || {

@@ -1,5 +1,6 @@
 //! The files that a path had at a look, where each came from, and whether the path has them still.
 
+use super::edits::Change;
 use super::file::{
     File, Habit, KNOWN_WORDS, Origin, Since, TRIFLE_BYTES, is_at_once, is_companion,
 };
@@ -57,6 +58,12 @@ pub(super) fn is_seed(now: &Tree) -> bool {
     own_files(now).next().is_none()
 }
 
+/// True for a database of SQLite that has writes in its log. Its own file may be as it was for a long time.
+fn has_log(now: &Tree, name: &str) -> bool {
+    let log = now.scan().files.get(&format!("{name}-wal"));
+    log.is_some_and(|it| it.bytes > 0)
+}
+
 fn sum<'a>(files: impl Iterator<Item = &'a Stamp>) -> u64 {
     files.fold(0, |sum, it| sum.saturating_add(it.bytes))
 }
@@ -77,7 +84,10 @@ impl Listing {
             (self.files.get(name))
                 .is_some_and(|old| old.is_database() && old.is_in(now, name, stamp))
         };
-        let is_of_git = |name, stamp| now.is_checked_out(stamp) && !is_database(name, stamp);
+        let is_logged = |name: &str| by_tasks && has_log(now, name);
+        let is_of_git = |name, stamp| {
+            now.is_checked_out(stamp) && !is_database(name, stamp) && !is_logged(name)
+        };
         let mut all = Vec::from_iter(all.map(|it| (is_of_git(it.0.as_str(), it.1), it.0, *it.1)));
         all.sort_by_key(|(is_of_git, _, stamp)| (*is_of_git, Reverse(stamp.modified)));
         if let Some(others) = all.get_mut(WITNESSES..) {
@@ -95,6 +105,7 @@ impl Listing {
             };
             let origin = match old {
                 _ if is_of_git => Origin::Git,
+                _ if is_logged(name) => Origin::Task,
                 Some(old) if old.origin == Origin::Task || old.sample == sample => old.origin,
                 _ if by_tasks && !is_copy(&stamp) => Origin::Task,
                 _ => Origin::Found,
@@ -108,7 +119,7 @@ impl Listing {
                 !old.is_replaced_by(&stamp) && (old.habit == Habit::InPlace || old.sample != sample)
             });
             let habit = match origin {
-                Origin::Task if is_in_place || sample.is_sqlite => Habit::InPlace,
+                Origin::Task if is_in_place || is_logged(name) => Habit::InPlace,
                 _ => Habit::Unknown,
             };
             let words = match old {
@@ -151,6 +162,7 @@ impl Listing {
     pub fn has_news(&self, now: &Tree) -> bool {
         let bytes = sum(now.scan().files.values());
         let is_news = |(name, file): (&String, &File)| match (file.origin, now.stamp(name)) {
+            (_, Some(_)) if file.habit == Habit::Unknown && has_log(now, name) => true,
             (Origin::Task, Some(stamp)) => {
                 file.habit == Habit::Unknown && stamp != file.stamp && !file.is_replaced_by(&stamp)
             }
@@ -167,7 +179,7 @@ impl Listing {
     /// Returns the listing with a file that a task still writes to, although another one has taken its name.
     pub fn with_displaced(&self, now: &Tree) -> Option<Self> {
         let is_displaced = |(name, file): &(&String, &File)| {
-            file.habit == Habit::InPlace
+            file.is_changed_in_place()
                 && !is_companion(name)
                 && now.stamp(name).is_some_and(|it| file.is_replaced_by(&it))
                 && is_held(file.stamp.identity)
@@ -192,9 +204,6 @@ impl Listing {
         let mut listing = self.clone();
         for file in listing.files.values_mut() {
             (file.origin, file.seed) = (Origin::Task, None);
-            if file.sample.is_sqlite {
-                file.habit = Habit::InPlace;
-            }
         }
         listing
     }
@@ -238,14 +247,14 @@ impl Listing {
         &self,
         now: &Tree,
         by_tasks: bool,
-        edited: &BTreeSet<String>,
+        changes: &BTreeMap<String, Change>,
     ) -> Option<&str> {
         let mut changed =
             (self.files.iter()).filter(|(name, file)| now.stamp(name) != Some(file.stamp));
         let found = changed.find(|(name, file)| {
             let since = Since {
                 by_tasks,
-                edited,
+                changes,
                 project_changed: self.project_changed_since(now),
             };
             file.is_overwritten(now, name, since)

@@ -51,7 +51,7 @@ impl KeptPaths {
                         if round == 0 {
                             this.watch_closed();
                         }
-                        edited.iter().for_each(|it| this.look_around(it));
+                        this.record_edits();
                         this.note_losses();
                         this.look_at_open(look, knows_tasks);
                     };
@@ -63,6 +63,12 @@ impl KeptPaths {
                 tokio::time::sleep(LOOK_INTERVAL).await;
             }
         }
+    }
+
+    /// Records the edits that only this daemon knows of, before it exits.
+    pub(crate) fn record_edits(&self) {
+        let edited = self.edits.lock().edited_paths();
+        edited.iter().for_each(|it| self.look_around(it));
     }
 
     /// Notes that the daemon has found the tasks of its predecessor. It does not block.

@@ -119,7 +119,7 @@ impl KeptPaths {
     fn seen(&self, path: &Path) -> Seen {
         Seen {
             is_quiet: self.writes.lock().is_quiet(path),
-            edited: self.edits.lock().edited(path),
+            changes: self.edits.lock().changes(path),
         }
     }
 

@@ -1,10 +1,11 @@
 //! What a node knows of one path, and why it lacks the files of its tasks. All calls block.
 
+use super::edits::Change;
 use super::listing::{Listing, has_only_placeholders, is_seed};
 use super::tree::{COMPOSE_FILES, Identity, Tree, identity, is_same};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use wsw_api::ServiceId;
@@ -17,7 +18,7 @@ pub(crate) const RESTORING: &str = ".wsw-restoring";
 pub(super) struct Seen {
     /// Nothing was written.
     pub is_quiet: bool,
-    pub edited: BTreeSet<String>,
+    pub changes: BTreeMap<String, Change>,
 }
 
 /// A service that writes to paths.
@@ -162,7 +163,7 @@ impl Kept {
         }
 
         let by_tasks = (self.is_open || now.is_shared()) && !is_new;
-        match self.listing.overwritten(now, by_tasks, &seen.edited) {
+        match self.listing.overwritten(now, by_tasks, &seen.changes) {
             Some("") => Some("another file has overwritten it".to_owned()),
             Some(name) => Some(format!("another file has overwritten {name}")),
             None if is_new && may_lack_writes && self.path.is_dir() && is_seed(now) => {

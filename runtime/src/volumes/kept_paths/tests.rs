@@ -207,7 +207,7 @@ fn stopped_database() -> Shop {
     let shop = Shop::running("db");
     shop.run(&format!("rm -rf shop/.git; {} >seed", database(8_192)));
     shop.write_database("db/rows", 4_096);
-    shop.run("cd shop/db; seq 9999 | tee rows-wal app.log >upload");
+    shop.run("cd shop/db; seq 9999 | tee rows-journal app.log >upload");
     shop.stop();
     shop.age();
     shop
@@ -221,7 +221,7 @@ fn a_stopped_database_may_be_edited_and_lose_its_companions() {
             shop.restart_daemon();
             shop.kept.watch_closed();
         }
-        shop.run("cd shop/db; rm rows-wal app.log; exec 3<>rows; head -c 99 <&3 >/dev/null; echo row >&3");
+        shop.run("cd shop/db; rm rows-journal app.log; exec 3<>rows; head -c 99 <&3 >/dev/null; echo row >&3");
         assert!(!shop.waits());
         shop.restart_daemon();
         assert!(!shop.waits());
@@ -252,8 +252,10 @@ fn a_text_may_be_edited_but_not_exchanged() {
     for (script, waits) in [
         ("sed -i s/^7$/seven/ shop/db/rows", false),
         ("seq 1000 2000 >>shop/db/rows", false),
-        ("seq 1000 2000 >shop/db/rows", true),
-        ("echo >shop/compose.yaml; seq 200 >shop/db/rows", true),
+        ("cat shop/db/rows >copy; seq 1000 2000 >shop/db/rows", true),
+        ("seq 2 200 >shop/db/rows", true),
+        ("seq 2 200 >new; mv new shop/db/rows", true),
+        ("echo >shop/compose.yaml; sed -i 1d shop/db/rows", true),
     ] {
         let shop = Shop::running("db");
         shop.run("seq 100 >shop/db/rows");
@@ -284,6 +286,21 @@ fn a_copy_beside_a_task_is_told_from_its_own_compaction() {
         "echo >shop/compose.yaml; {ROWS} >new; mv new shop/db/dump"
     ));
     assert!(!shop.waits());
+}
+
+#[test]
+fn a_database_that_a_task_changes_is_never_replaced() {
+    for write in ["echo row >>shop/db/rows", "echo row >shop/db/rows-wal"] {
+        let shop = Shop::running("db");
+        shop.stop();
+        shop.run(&format!("{0} >shop/db/rows; {0} >seed", database(4_096)));
+        shop.start();
+        shop.run(write);
+        shop.look();
+        shop.run("cp seed new; mv new shop/db/rows");
+        shop.stop();
+        assert!(shop.waits(), "{write}");
+    }
 }
 
 #[test]

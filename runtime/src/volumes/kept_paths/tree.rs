@@ -200,12 +200,14 @@ impl Tree {
 
     fn read_ends(&self, name: &str, bytes: u64) -> Option<Vec<u8>> {
         let node = self.find(name)?;
-        let mut content = node.read_up_to(SAMPLE_BYTES).ok()?;
+        let mut content = node.read_up_to(SAMPLE_BYTES.min(bytes)).ok()?;
 
         let mut rest = node.read().ok()?;
         let start = bytes.saturating_sub(SAMPLE_BYTES).max(SAMPLE_BYTES);
         rest.seek(SeekFrom::Start(start)).ok()?;
-        rest.take(SAMPLE_BYTES).read_to_end(&mut content).ok()?;
+        rest.take(bytes.saturating_sub(start))
+            .read_to_end(&mut content)
+            .ok()?;
         Some(content)
     }
 
