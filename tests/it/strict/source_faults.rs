@@ -117,13 +117,14 @@ fn assert_order(node: &Node, commits: &[String]) -> Vec<usize> {
 fn new_leader_replaces_only_what_a_commit_changes(kind: Kind) {
     require!(Root, Program("git"));
     let repository = Repository::new();
-    let compose = project(kind, &repository);
+    // A file outside of the project is named by its whole path, and these managers have different data roots.
+    let compose = project(kind, &repository).replace("../page", "./page");
     if kind == Kind::Container {
         let built = "FROM eon01/infinite AS built\nCOPY page /\nRUN head -c 8 /dev/urandom >>/page";
         let dockerfile = format!("{built}\nFROM eon01/infinite\nCOPY --from=built /page /www/");
         repository.write("Dockerfile", dockerfile);
     }
-    let page = |text| [("page", text)];
+    let page = |text| [("page", text), ("deploy/page", text)];
     repository.write("deploy/compose.yaml", compose);
     repository.commit(&page("one"));
     let (mut managers, _server, _net) = three_managers(&repository);

@@ -108,7 +108,7 @@ fn update_that_pauses_for_its_requests_keeps_a_good_task() {
     let mut site = Site::new(&[]);
     site.world.update(site.id, |spec| {
         let update = spec.update.get_or_insert_default();
-        (update.failure_action, update.parallelism) = (FailureAction::Pause, 0);
+        (update.failure_action, update.parallelism) = (FailureAction::Pause, 3);
     });
     site.update(|_, _| [0, 1_000]);
     pass(&mut site.world, 600);
