@@ -88,15 +88,14 @@ impl Edits {
             .collect()
     }
 
-    /// Returns the paths that have an edited file.
+    /// Returns the paths with a file that somebody has written to.
     pub fn edited_paths(&mut self) -> Vec<PathBuf> {
         self.read_events();
-        let is_edited =
-            |watch| (self.files.get(watch)).is_some_and(|it| it.change == Some(Change::Edited));
+        let is_written = |watch| (self.files.get(watch)).is_some_and(|it| it.change.is_some());
         let edited = self
             .paths
             .iter()
-            .filter(|(_, own)| own.values().any(is_edited));
+            .filter(|(_, own)| own.values().any(is_written));
         edited.map(|(path, _)| path.clone()).collect()
     }
 

@@ -36,7 +36,7 @@ pub(super) enum Habit {
     #[default]
     Unknown,
     InPlace,
-    /// They went on writing to it after another file had taken its name.
+    /// Somebody else has put other content in its place. The evidence ends with a task, or with the daemon.
     Displaced,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct File {
     pub is_lasting: bool,
     #[serde(default)]
     pub habit: Habit,
-    /// Of a text that tasks have written.
+    /// Of a text or a small database that tasks have written.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub words: BTreeSet<u32>,
 }
@@ -96,10 +96,24 @@ impl File {
     /// True if a text editor could have made the other file of this one.
     pub fn is_edited_to(&self, now: &Tree, name: &str, other: &Stamp) -> bool {
         let lost_bytes = self.stamp.bytes.saturating_sub(other.bytes);
-        let lost_words = || self.words.difference(&now.words(name, other)).count();
         !self.sample.is_binary
             && lost_bytes <= EDIT_BYTES.min(other.bytes)
-            && (self.words.is_empty() || lost_words() <= EDIT_WORDS.max(self.words.len() / 2))
+            && self.has_words_in(now, name, other)
+    }
+
+    fn has_words_in(&self, now: &Tree, name: &str, other: &Stamp) -> bool {
+        let lost = || self.words.difference(&now.words(name, other)).count();
+        self.words.is_empty() || lost() <= EDIT_WORDS.max(self.words.len() / 2)
+    }
+
+    /// True if another database has taken the name of this one. A task that rebuilds its own keeps the rows, and
+    /// closes the log first.
+    fn is_exchanged_database(&self, now: &Tree, name: &str, other: &Stamp) -> bool {
+        let is_of_earlier = |log: Stamp| log.bytes > 0 && log.identity.1 < other.identity.1;
+        self.sample.is_sqlite
+            && self.habit == Habit::InPlace
+            && (now.stamp(&format!("{name}-wal")).is_some_and(is_of_earlier)
+                || !self.has_words_in(now, name, other))
     }
 
     /// True if the other file is the work of a tool such as `cp`, `rsync` or `tar`.
@@ -109,8 +123,7 @@ impl File {
         if self.is_replaced_by(other) {
             // Tasks replace files by copies too, and some do so just as the project is copied.
             let is_unusual = self.is_changed_in_place() || !since.by_tasks;
-            // SQLite never replaces a database, and a program that builds one anew does not write to it later.
-            return (self.sample.is_sqlite && self.habit == Habit::InPlace)
+            return self.is_exchanged_database(now, name, other)
                 || (other.is_copy() && (is_unusual || is_older))
                 || (is_unusual && is_at_once(born, since.project_changed));
         }

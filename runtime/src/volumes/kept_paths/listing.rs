@@ -123,7 +123,10 @@ impl Listing {
                 _ => Habit::Unknown,
             };
             let words = match old {
-                _ if origin != Origin::Task || sample.is_binary || is_companion(name) => {
+                _ if origin != Origin::Task
+                    || !sample.has_words(stamp.bytes)
+                    || is_companion(name) =>
+                {
                     BTreeSet::new()
                 }
                 Some(old) if old.sample == sample && !old.words.is_empty() => old.words.clone(),
@@ -184,7 +187,17 @@ impl Listing {
                 && now.stamp(name).is_some_and(|it| file.is_replaced_by(&it))
                 && is_held(file.stamp.identity)
         };
-        let (name, _) = self.files.iter().find(is_displaced)?;
+        self.with_lost(self.files.iter().find(is_displaced)?.0)
+    }
+
+    /// Returns the listing with a file that was overwritten unread while no task had the path.
+    pub fn with_unread(&self, now: &Tree, changes: &BTreeMap<String, Change>) -> Option<Self> {
+        let name = self.overwritten(now, false, changes)?;
+        self.with_lost(name)
+            .filter(|it| changes.get(name) == Some(&Change::Unread) && it != self)
+    }
+
+    fn with_lost(&self, name: &str) -> Option<Self> {
         let mut listing = self.clone();
         listing.files.get_mut(name)?.habit = Habit::Displaced;
         Some(listing)

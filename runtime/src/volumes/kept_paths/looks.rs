@@ -65,7 +65,7 @@ impl KeptPaths {
         }
     }
 
-    /// Records the edits that only this daemon knows of, before it exits.
+    /// Records the changes that only this daemon knows of, before it exits.
     pub(crate) fn record_edits(&self) {
         let edited = self.edits.lock().edited_paths();
         edited.iter().for_each(|it| self.look_around(it));
@@ -116,11 +116,16 @@ impl KeptPaths {
         *self.warnings.lock() = warnings;
     }
 
-    /// Returns the records, after it has noted a replaced file that a task still writes to. That ends with the task.
+    /// Returns the records, after it has noted the losses whose evidence does not last.
     pub(super) fn records_for(&self, path: &Path) -> Result<Arc<[Kept]>> {
         let (all, now) = (self.records()?, Tree::at(path));
-        for old in all.iter().filter(|it| it.path == path && it.is_open) {
-            if let Some(listing) = old.listing.with_displaced(&now) {
+        for old in all.iter().filter(|it| it.path == path) {
+            let listing = match old.is_open {
+                true => old.listing.with_displaced(&now),
+                false if now.is_shared() || !old.is_in_place() => None,
+                false => old.listing.with_unread(&now, &self.seen(path).changes),
+            };
+            if let Some(listing) = listing {
                 self.change(|all| {
                     let same = all.iter_mut().filter(|it| *it == old);
                     same.for_each(|it| it.listing = listing.clone());

@@ -257,11 +257,13 @@ fn a_text_may_be_edited_but_not_exchanged() {
         ("seq 2 200 >new; mv new shop/db/rows", true),
         ("echo >shop/compose.yaml; sed -i 1d shop/db/rows", true),
     ] {
-        let shop = Shop::running("db");
+        let mut shop = Shop::running("db");
         shop.run("seq 100 >shop/db/rows");
         shop.stop();
         shop.run(script);
         assert_eq!(shop.waits(), waits, "{script}");
+        shop.restart_daemon();
+        assert_eq!(shop.waits(), waits, "{script}, for a new daemon");
     }
 }
 
@@ -289,7 +291,7 @@ fn a_copy_beside_a_task_is_told_from_its_own_compaction() {
 }
 
 #[test]
-fn a_database_that_a_task_changes_is_never_replaced() {
+fn a_database_that_a_task_changes_is_replaced_only_by_its_own_rows() {
     for write in ["echo row >>shop/db/rows", "echo row >shop/db/rows-wal"] {
         let shop = Shop::running("db");
         shop.stop();
@@ -297,6 +299,8 @@ fn a_database_that_a_task_changes_is_never_replaced() {
         shop.start();
         shop.run(write);
         shop.look();
+        shop.run("cp shop/db/rows new; echo rebuilt >>new; mv new shop/db/rows");
+        assert_eq!(shop.waits(), write.ends_with("-wal"));
         shop.run("cp seed new; mv new shop/db/rows");
         shop.stop();
         assert!(shop.waits(), "{write}");

@@ -98,6 +98,13 @@ pub(super) struct Scan {
     pub entries: usize,
 }
 
+impl Sample {
+    /// True if the words of a file of this size say what it holds. Those of a database move between its pages.
+    pub const fn has_words(&self, bytes: u64) -> bool {
+        !self.is_binary || (self.is_sqlite && bytes <= 2 * SAMPLE_BYTES)
+    }
+}
+
 impl Scan {
     pub fn is_cut(&self) -> bool {
         self.entries == MAX_LISTED
@@ -157,7 +164,7 @@ impl Tree {
         })
     }
 
-    /// Returns the checksums of the words at both ends of a text.
+    /// Returns the checksums of the words at both ends of a file.
     pub fn words(&self, name: &str, stamp: &Stamp) -> BTreeSet<u32> {
         let content = self.read_ends(name, stamp.bytes).unwrap_or_default();
         let words = content.split(|it| it.is_ascii() && !it.is_ascii_alphanumeric());
