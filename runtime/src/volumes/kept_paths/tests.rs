@@ -301,6 +301,8 @@ fn a_database_that_a_task_changes_is_replaced_only_by_its_own_rows() {
         shop.look();
         shop.run("cp shop/db/rows new; echo rebuilt >>new; mv new shop/db/rows");
         assert_eq!(shop.waits(), write.ends_with("-wal"));
+        shop.run(write);
+        shop.look();
         shop.run("cp seed new; mv new shop/db/rows");
         shop.stop();
         assert!(shop.waits(), "{write}");
