@@ -123,14 +123,7 @@ pub(super) fn begin(
         {
             let begun = put(changed(&it.head, State::Deploying, None, now));
             let variables = super::sources::restore_variables(view, &it.head);
-            let earlier = crate::release::with_late_failure(view, stack).map(put);
-            done(
-                earlier
-                    .into_iter()
-                    .chain([begun])
-                    .chain(variables)
-                    .collect(),
-            )
+            done([begun].into_iter().chain(variables).collect())
         }
         _ => Err(overtaken(stack)),
     }

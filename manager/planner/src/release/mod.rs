@@ -31,7 +31,6 @@ pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_server
 pub use departures::{Departure, departures};
 pub use difference::{difference, pauses};
 pub use preview::{begin, next_number, review, successions, try_out};
-pub(crate) use reach::with_late_failure;
 pub use reach::{Reach, reach};
 pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};
 pub(crate) use writes::{Action, carry_out};
@@ -88,6 +87,10 @@ pub(crate) fn due(view: &Store, stack: &str, fetched: Option<&Fetched>, now: Tim
     let mut due = Due::default();
     for release in view.releases_of(stack) {
         due.is_busy |= release.head.state.is_in_progress();
+        if release.head.state == State::Deploying && fetch::is_untouched(release) {
+            let earlier = reach::with_late_failure(view, stack);
+            due.actions.extend(earlier.map(Box::new).map(Action::Put));
+        }
         match (release.head.state, fetched) {
             (State::Staged, Some(fetched)) if release.head.is_preparing => {
                 fetch::prepare(view, release, fetched, now, &mut due);

@@ -22,9 +22,10 @@ pub(super) fn pending_on(view: &Store, service: &Service) -> Option<String> {
 }
 
 /// Returns the running release with the failure on a node that has returned, which its services are about to forget.
-pub(crate) fn with_late_failure(view: &Store, stack: &str) -> Option<Release> {
+pub(super) fn with_late_failure(view: &Store, stack: &str) -> Option<Release> {
     let running = &view.running_release(stack)?.head;
-    let Reach::TurnedBack(message) = reach(view, running)? else {
+    let Reach::TurnedBack(message) = reach(view, running).filter(|_| running.failure.is_none())?
+    else {
         return None;
     };
     Some(Release {
