@@ -37,7 +37,7 @@ pub(super) enum Habit {
     Unknown,
     InPlace,
     /// Somebody else has put other content in its place. The evidence ends with a task, or with the daemon.
-    Displaced,
+    Overwritten,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,7 +137,7 @@ impl File {
     fn is_lost_in(&self, now: &Tree, name: &str, other: &Stamp, since: Since<'_>) -> bool {
         let is_replaced = self.is_replaced_by(other);
         let is_data = !is_companion(name);
-        if self.habit == Habit::Displaced
+        if self.habit == Habit::Overwritten
             || (is_data && self.is_copied_over(now, name, other, since))
         {
             return true;

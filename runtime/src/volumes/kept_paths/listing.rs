@@ -199,7 +199,7 @@ impl Listing {
 
     fn with_lost(&self, name: &str) -> Option<Self> {
         let mut listing = self.clone();
-        listing.files.get_mut(name)?.habit = Habit::Displaced;
+        listing.files.get_mut(name)?.habit = Habit::Overwritten;
         Some(listing)
     }
 
