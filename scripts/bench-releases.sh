@@ -1,5 +1,6 @@
 # The group `releases` of `scripts/bench`: the downtime of a database in an update, and the client's cost for a large
-# project. The peer `present` is the same build with the new image on the node already.
+# project. The peer `present` is the same build with the new image on the node already. The service `pool` keeps an idle
+# connection to the database, as applications do.
 # shellcheck shell=bash disable=SC2154,SC2034
 
 # Prints the time of each login that PostgreSQL accepts on this machine's port 5432, until a file exists.
@@ -66,6 +67,13 @@ next_database() { # ENGINE
 name: shop
 services:
   db: {image: '$image', pull_policy: never, ports: ['5432:5432'], volumes: ['rows:/data']}
+  pool:
+    image: busybox
+    pull_policy: never
+    command:
+      - sh
+      - -c
+      - until busybox nc db 5432 -e sh -c 'printf "\0\0\0\27\0\3\0\0user\0postgres\0\0"; busybox cat >/dev/null; exit 1'; do busybox usleep 200000; done
 volumes: {rows: {}}
 END
 }

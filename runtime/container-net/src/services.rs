@@ -244,8 +244,15 @@ impl Services {
     }
 
     /// Stops new connections to a task, and waits until the open ones have answered their requests
-    /// and are closed, or until the limit. Connections that are still busy then stay open.
-    pub async fn drain(&self, service: ServiceId, task: TaskId, limit: Duration) {
+    /// and are closed, or until the limit. Connections that are still busy then stay open. `is_last` says
+    /// that no other task of the service takes connections.
+    pub async fn drain(
+        &self,
+        service: ServiceId,
+        task: TaskId,
+        limit: Duration,
+        is_last: &(dyn Fn() -> bool + Sync),
+    ) {
         {
             let mut state = self.lock();
             state.apart.remove(&task);
@@ -260,7 +267,7 @@ impl Services {
         };
         let (copied, ()) = tokio::join!(
             self.shim.call(command, Vec::new()),
-            self.ports.drain(service, task, limit)
+            self.ports.drain(service, task, limit, is_last)
         );
         if let Err(error) = copied {
             tracing::warn!(%task, %error, "cannot wait for the connections of a task");

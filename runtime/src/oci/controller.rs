@@ -157,13 +157,16 @@ impl Controller for Container {
         } else {
             MAX_DRAIN_PERIOD.min(grace / DRAIN_PART)
         };
-        let published = oci.services.drain(self.service, self.task, limit);
         let running = self.running().ok().zip(self.pid());
-        match running {
-            Some(((_, record), pid)) if !record.overlay.is_empty() => {
-                tokio::join!(published, overlay::drain(pid, &record.overlay, limit));
+        let overlay = running.as_ref().map(|((_, it), pid)| (*pid, &it.overlay));
+        let overlay = overlay.filter(|(_, networks)| !networks.is_empty());
+        let is_last = || overlay.is_some_and(|(_, it)| oci.router.is_unserved(self.service, it));
+        let published = oci.services.drain(self.service, self.task, limit, &is_last);
+        match overlay {
+            Some((pid, networks)) => {
+                tokio::join!(published, overlay::drain(pid, networks, limit, &is_last));
             }
-            _ => published.await,
+            None => published.await,
         }
     }
 

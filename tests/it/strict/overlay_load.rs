@@ -75,6 +75,58 @@ fn a_stopping_task_answers_a_node_that_learns_of_it_late() {
     assert!(has_waited, "the task has ended, or calls have failed");
 }
 
+#[test]
+fn last_task_waits_for_the_answer_that_it_owes_and_for_no_idle_connection() {
+    require!(Root, tun());
+    let net = Net::of(1);
+    let cluster = Cluster::on(&net);
+    let manager = &cluster.manager;
+    manager.line("network create -d overlay back").ok();
+    let create = |name: &str, script: &str| {
+        let flags = "--network back --stop-signal SIGKILL --stop-grace-period 1m";
+        let line = format!("service create -q --name {name} {flags}");
+        (manager.line_with(&line, &[&["eon01/infinite", "sh", "-c", script]])).ok()
+    };
+    // It answers each line at once, except `slow`, for which it waits until a file exists.
+    let answers = "while read line; do [ $line != slow ] || { : >/asked; until [ -e /go ]; do busybox usleep 10000; done; }; echo $line; done";
+    create(
+        "db",
+        &format!("busybox nc -ll -p 5432 -e sh -c '{answers}'"),
+    );
+    let asks = |word| {
+        format!("until busybox nc db 5432 -e sh -c 'echo {word}; busybox cat >/{word}'; do :; done")
+    };
+    create(
+        "app",
+        &format!("{} & {} & busybox sleep 999", asks("idle"), asks("slow")),
+    );
+    let [db, app] = ["db", "app"].map(|it| Container::only(manager, it));
+    let answer = |word: &str| app.run(&["cat", &format!("/{word}")]).out;
+    until_value("the first answer", || answer("idle"), |it| it == "idle\n");
+    until_value(
+        "the query",
+        || db.run(&["cat", "/asked"]).code,
+        |it| *it == 0,
+    );
+
+    let old = manager.running("db");
+    manager.line("service update -d --force db").ok();
+    let is_refused = || app.run(&["busybox", "nc", "db", "5432", "-e", "true"]).code != 0;
+    until_value("the beginning of the drain", is_refused, |it| *it);
+    let begun = Instant::now();
+    db.run(&["sh", "-c", ": >/go"]);
+    until_value("the slow answer", || answer("slow"), |it| it == "slow\n");
+    until_value(
+        "the next task",
+        || manager.running("db"),
+        |it| !it.is_empty() && *it != old,
+    );
+    assert!(
+        begun.elapsed() < Duration::from_secs(25),
+        "the drain has reached its limit"
+    );
+}
+
 /// Number of tasks of `api` whose process runs.
 fn running(manager: &Node) -> usize {
     let tasks = manager.tasks("api");

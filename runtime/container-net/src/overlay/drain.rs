@@ -1,37 +1,72 @@
 //! Waits until the connections that a container accepted over its overlay networks have closed.
 //!
 //! The kernel does not report the end of a connection to others, so its list is read repeatedly.
+//! Invariant: the last task of a service waits only for the answers that it owes. Nobody takes new connections
+//! meanwhile, and the idle ones of a pool never close.
 
-use super::Attachments;
+use super::{Attachments, Router};
+use crate::kernel::sockets::{self, Ends};
 use crate::kernel::tables::{self, ESTABLISHED, LISTENING, of_process as read};
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
+use wsw_api::ServiceId;
 use wsw_archive::files;
 
 /// Time without a new connection after which the other nodes are taken to know that the task does not
 /// serve any more. A busy node learns it late, and keeps sending connections until then.
 const ANNOUNCEMENT_DELAY: Duration = Duration::from_millis(500);
-/// Pause between two looks at the list, which takes less than a millisecond.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// First and longest pause between two looks at the list, which takes less than a millisecond.
+const FIRST_PAUSE: Duration = Duration::from_millis(2);
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+
+impl Router {
+    /// True if no task of a service takes connections in these networks, and none would be woken for them. The
+    /// table has a stopping task as serving for as long as it is too old to tell.
+    pub fn is_unserved(&self, service: ServiceId, networks: &Attachments) -> bool {
+        let table = &self.lock().table;
+        let is_unserved = |network| {
+            let row = table.service(network, service);
+            row.is_some_and(|it| !it.can_sleep) && table.backends(network, service).next().is_none()
+        };
+        !networks.is_empty() && networks.ids().into_iter().all(is_unserved)
+    }
+}
 
 /// Returns once the container with this process has no such connections and gets no new ones, or
 /// after the limit.
-pub async fn drain(pid: u32, networks: &Attachments, limit: Duration) {
-    let look = move || {
+pub async fn drain(
+    pid: u32,
+    networks: &Attachments,
+    limit: Duration,
+    is_last: &(dyn Fn() -> bool + Sync),
+) {
+    let look = move |is_last: bool| {
         let lists = read(pid, "tcp") + &read(pid, "tcp6");
-        (lists, passive_opens(&read(pid, "snmp")))
+        let namespace = PathBuf::from(format!("/proc/{pid}/ns/net"));
+        let answered = is_last.then(|| sockets::answered(&namespace));
+        (lists, passive_opens(&read(pid, "snmp")), answered)
     };
     let closed = async {
-        let (mut known, mut quiet_since) = (None, Instant::now());
-        while let Ok((lists, opens)) = files::blocking(look).await {
+        let (mut known, mut quiet_since, mut pause) = (None, Instant::now(), FIRST_PAUSE);
+        let mut served = BTreeSet::new();
+        loop {
+            let is_last = is_last();
+            let Ok((lists, opens, answered)) = files::blocking(move || look(is_last)).await else {
+                return;
+            };
             if opens != known {
                 (known, quiet_since) = (opens, Instant::now());
             }
-            if quiet_since.elapsed() >= ANNOUNCEMENT_DELAY && !has_inbound(&lists, networks) {
+            let answered = answered.into_iter().flatten();
+            served.extend(answered.filter(|it| !it.1.is_streaming()).map(|it| it.0));
+            let is_announced = is_last || quiet_since.elapsed() >= ANNOUNCEMENT_DELAY;
+            if is_announced && inbound(&lists, networks).is_subset(&served) {
                 return;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            tokio::time::sleep(pause).await;
+            pause = LONGEST_PAUSE.min(pause * 2);
         }
     };
     // Whoever is still connected then sees the end of the container.
@@ -47,14 +82,13 @@ fn passive_opens(snmp: &str) -> Option<u64> {
     count.parse().ok()
 }
 
-/// Returns true if a connection to a listening port of an overlay address is open.
-fn has_inbound(lists: &str, networks: &Attachments) -> bool {
-    let in_state = |wanted| {
-        let sockets = tables::sockets(lists).filter(move |socket| socket.state == wanted);
-        sockets.map(|socket| socket.local)
-    };
-    let ports: BTreeSet<u16> = in_state(LISTENING).map(|local| local.port()).collect();
-    in_state(ESTABLISHED).any(|local| ports.contains(&local.port()) && networks.has(local.ip()))
+/// Returns the open connections to listening ports of overlay addresses.
+fn inbound(lists: &str, networks: &Attachments) -> BTreeSet<Ends> {
+    let in_state = |wanted| tables::sockets(lists).filter(move |socket| socket.state == wanted);
+    let ports: BTreeSet<u16> = in_state(LISTENING).map(|it| it.local.port()).collect();
+    let accepted = in_state(ESTABLISHED).filter(|it| ports.contains(&it.local.port()));
+    let own = accepted.filter(|it| networks.has(it.local.ip()));
+    own.map(|it| (it.local, it.peer)).collect()
 }
 
 #[cfg(test)]
@@ -114,9 +148,9 @@ mod tests {
             ("172.17.0.2:80", false),
         ] {
             let lists = listening.clone() + &line(local, ESTABLISHED);
-            assert_eq!(has_inbound(&lists, &networks), expected, "{local}");
+            assert_eq!(!inbound(&lists, &networks).is_empty(), expected, "{local}");
             let closing = listening.clone() + &line(local, tables::CLOSE_WAIT);
-            assert!(!has_inbound(&closing, &networks), "{local}");
+            assert!(inbound(&closing, &networks).is_empty(), "{local}");
         }
     }
 }

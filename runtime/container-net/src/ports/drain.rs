@@ -3,6 +3,7 @@
 //! The kernel does not report the end of a connection to others, so its table is read repeatedly.
 
 use super::{Ports, queue};
+use crate::kernel::sockets;
 use crate::kernel::tables::{self, CLOSE_WAIT, ESTABLISHED, SYN_RECEIVED};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -25,19 +26,31 @@ pub(super) struct Inbound {
 
 impl Inbound {
     /// Counts those on which the container may still answer. Blocking.
-    pub(super) fn count(&self) -> usize {
+    pub(super) fn count(&self, awaits_idle: bool) -> usize {
+        let answered = (!awaits_idle).then(|| sockets::answered(&self.namespace));
+        let answered = answered.unwrap_or_default();
         let table = tables::of_namespace(&self.namespace, &["tcp", "tcp6"]);
         tables::sockets(&table)
             .filter(|socket| [SYN_RECEIVED, ESTABLISHED, CLOSE_WAIT].contains(&socket.state))
             .filter(|socket| self.ports.contains(&socket.local.port()))
             .filter(|socket| self.target.answers_through_node(socket.peer.ip()))
+            .filter(|it| {
+                !answered
+                    .get(&(it.local, it.peer))
+                    .is_some_and(|it| it.is_idle())
+            })
             .count()
     }
 
-    async fn closed(&self) {
+    /// The last task of a service does not wait for idle connections. Active HTTP clients are told to reconnect.
+    async fn closed(&self, is_last: &(dyn Fn() -> bool + Sync)) {
         loop {
-            let this = self.clone();
-            if files::blocking(move || this.count()).await.unwrap_or(0) == 0 {
+            let (this, awaits_idle) = (self.clone(), !is_last());
+            if files::blocking(move || this.count(awaits_idle))
+                .await
+                .unwrap_or(0)
+                == 0
+            {
                 return;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -72,13 +85,19 @@ impl Ports {
 
     /// Stops new connections to a container, and waits until the open ones have closed, or until the
     /// limit.
-    pub(crate) async fn drain(&self, service: ServiceId, task: TaskId, limit: Duration) {
+    pub(crate) async fn drain(
+        &self,
+        service: ServiceId,
+        task: TaskId,
+        limit: Duration,
+        is_last: &(dyn Fn() -> bool + Sync),
+    ) {
         let inbound = self.inbound(service, task);
         self.remove(service, task);
         self.apply().await;
         let Some(inbound) = inbound else { return };
         tokio::select! {
-            () = inbound.closed() => {}
+            () = inbound.closed(is_last) => {}
             () = inbound.announce_end() => {}
             () = tokio::time::sleep(limit) => {}
         }

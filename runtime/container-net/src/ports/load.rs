@@ -53,7 +53,7 @@ impl Ports {
             };
             let open = tasks.into_iter();
             let open = open.filter_map(|task| self.inbound(*service, task));
-            let open = open.map(|inbound| inbound.count() as u64).sum();
+            let open = open.map(|inbound| inbound.count(true) as u64).sum();
             let forwarded = counters.get(&rules::counter(*service)).copied();
             let mut state = self.lock();
             let meter = state.meters.entry(*service).or_default();

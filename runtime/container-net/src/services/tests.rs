@@ -67,7 +67,7 @@ async fn tells_each_change_once() {
     services.settle(SERVICE).await;
     services.admit(target(1));
     services
-        .drain(SERVICE, task(1), Duration::from_secs(1))
+        .drain(SERVICE, task(1), Duration::from_secs(1), &|| false)
         .await;
     services.remove_task(SERVICE, task(1));
     services.settle(SERVICE).await;
