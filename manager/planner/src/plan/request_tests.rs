@@ -105,15 +105,40 @@ fn version_that_fails_requests_is_rolled_back_in_its_first_stage() {
 
 #[test]
 fn update_that_pauses_for_its_requests_keeps_a_good_task() {
+    for parallelism in [0, 3, 4, 9] {
+        let mut site = Site::new(&[]);
+        site.world.update(site.id, |spec| {
+            let update = spec.update.get_or_insert_default();
+            (update.failure_action, update.parallelism) = (FailureAction::Pause, parallelism);
+        });
+        site.update(|_, _| [0, 1_000]);
+        pass(&mut site.world, 600);
+        assert_eq!(status(&site.world, site.id).state, UpdateState::Paused);
+        assert_eq!(running(&site.world, site.id), (3, 1), "{parallelism}");
+    }
+}
+
+#[test]
+fn last_task_stays_while_no_node_fits_the_new_version() {
     let mut site = Site::new(&[]);
     site.world.update(site.id, |spec| {
-        let update = spec.update.get_or_insert_default();
-        (update.failure_action, update.parallelism) = (FailureAction::Pause, 3);
+        spec.update.get_or_insert_default().parallelism = 0;
+        spec.task.container.image = "new".into();
+        spec.task.resources.reservations.memory_bytes = 1 << 60;
     });
-    site.update(|_, _| [0, 1_000]);
-    pass(&mut site.world, 600);
-    assert_eq!(status(&site.world, site.id).state, UpdateState::Paused);
-    assert_eq!(running(&site.world, site.id), (3, 1));
+    pass(&mut site.world, 60);
+    assert_eq!(running(&site.world, site.id), (0, 1));
+}
+
+#[test]
+fn good_version_replaces_the_last_task_too_if_all_may_go_at_once() {
+    let mut site = Site::new(&[]);
+    (site.world).update(site.id, |spec| {
+        spec.update.get_or_insert_default().parallelism = 0
+    });
+    site.update(|_, _| [0, 0]);
+    assert_eq!(status(&site.world, site.id).state, UpdateState::Completed);
+    assert_eq!(running(&site.world, site.id), (4, 0));
 }
 
 #[test]

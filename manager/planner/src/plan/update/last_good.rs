@@ -2,7 +2,7 @@
 //!
 //! It concerns services of projects, and those whose requests are judged. Others follow Swarm.
 
-use super::requests::{Evidence, judged};
+use super::requests::{Evidence, tolerance};
 use super::{Rollout, running_since};
 use crate::plan::work::Work;
 use std::sync::Arc;
@@ -25,13 +25,21 @@ impl Rollout {
 
     fn find_last_good(&self, work: &mut Work<'_>) -> Option<TaskId> {
         let (view, service) = (work.view, work.service);
-        let status = service.update_status.as_ref()?;
-        let is_condemned = status.state == UpdateState::Paused
-            && service.way_back().is_none()
-            && failure_in(&status.message).is_some();
-        let is_updating = status.state == UpdateState::Updating || is_condemned;
-        let is_guarded =
-            is_compose(&service.spec.annotations.labels) || judged(view, service).is_some();
+        let status = service.update_status.as_ref();
+        let is_condemned = status.is_some_and(|it| {
+            it.state == UpdateState::Paused
+                && service.way_back().is_none()
+                && failure_in(&it.message).is_some()
+        });
+        let is_updating = match status.map(|it| it.state) {
+            // This plan begins the update.
+            None | Some(UpdateState::Completed | UpdateState::RollbackCompleted) => {
+                self.backlog.outdated.len() > 1
+            }
+            Some(state) => state == UpdateState::Updating || is_condemned,
+        };
+        let is_guarded = is_compose(&service.spec.annotations.labels)
+            || tolerance(view, &service.spec).is_some();
         let can_fail = self.config.failure_action != FailureAction::Continue;
         if !is_updating || !is_guarded || !can_fail || work.earlier.is_some() {
             return None;
@@ -47,7 +55,8 @@ impl Rollout {
         old.retain(runs);
         let last = old.iter().max_by_key(|it| (it.slot, it.node));
         // A single replica that has to stop first cannot wait.
-        let has_other = !new.is_empty() || self.backlog.outdated.len() > 1;
+        let has_other =
+            !new.is_empty() || self.backlog.outdated.len() + self.backlog.busy.len() > 1;
         let last = last.filter(|_| has_other)?.id;
 
         let first = new
