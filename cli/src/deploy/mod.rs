@@ -19,7 +19,11 @@ mod release;
 mod translate;
 pub mod unattended;
 
-use std::{collections::BTreeMap, path::Path, process::Stdio};
+use std::{
+    collections::BTreeMap,
+    path::{Component, Path, PathBuf},
+    process::Stdio,
+};
 
 use release::Review;
 use wsw_api::source::Deployment;
@@ -192,11 +196,20 @@ async fn check_role(session: &Session, stack: &str) -> Result<(), Error> {
     }
 }
 
-/// Shortens a path within the project.
+/// Names a path from the project's directory, unless they share only the root. Configs and images are named after
+/// this, so it is the same in each checkout.
 fn shown(path: &Path, directory: &Path) -> String {
-    match path.strip_prefix(directory) {
-        Ok(inside) if inside.as_os_str().is_empty() => ".".into(),
-        inside => inside.unwrap_or(path).display().to_string(),
+    let bases = directory.ancestors().enumerate();
+    let mut bases = bases.filter(|(up, base)| *up == 0 || base.parent().is_some());
+    let relative = bases.find_map(|(up, base)| {
+        let steps = std::iter::repeat_n(Component::ParentDir, up);
+        Some(PathBuf::from_iter(
+            steps.chain(path.strip_prefix(base).ok()?.components()),
+        ))
+    });
+    match relative.as_deref().unwrap_or(path) {
+        same if same.as_os_str().is_empty() => ".".into(),
+        other => other.display().to_string(),
     }
 }
 
@@ -217,4 +230,20 @@ fn commit(directory: &Path) -> Option<String> {
         .ok()?;
     let text = String::from_utf8(done.stdout).ok()?;
     done.status.success().then(|| text.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn path_has_the_same_name_in_each_checkout() {
+        for checkout in ["/var/lib/wsw/shop", "/mnt/shop"].map(Path::new) {
+            let name = |path: &str| shown(&checkout.join(path), &checkout.join("deploy"));
+            assert_eq!(
+                ["deploy", "deploy/conf/a", "page", "", "/etc/hosts"].map(name),
+                [".", "conf/a", "../page", "..", "/etc/hosts"]
+            );
+        }
+    }
 }
