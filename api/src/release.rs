@@ -64,6 +64,9 @@ pub struct Release {
     /// Log of the attempt of a source that has made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub log: Option<TaskId>,
+    /// The nodes for which it was still waiting when the next release began, as a sentence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreached: Option<String>,
 }
 
 /// A network, and one that cannot exist beside it because of its name or its subnet.

@@ -368,7 +368,8 @@ async fn wait(session: &Session, matches: &Matches) -> Result<(), Error> {
                 ));
             }
             SourceState::Paused => {
-                return output::line(&format!("The source of {stack} is paused."));
+                let note = if error.is_empty() { "" } else { " Note: " };
+                return output::line(&format!("The source of {stack} is paused.{note}{error}"));
             }
             SourceState::Retrying => format!(
                 "The swarm tries again by itself. To change the source: wsw source update {stack}"

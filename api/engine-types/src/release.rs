@@ -7,7 +7,7 @@ use super::{model, whole, words};
 
 words! {
     /// Why a complete release does not run on all nodes.
-    Reach { Pending = "pending", TurnedBack = "partly rolled back" }
+    Reach { Pending = "pending", TurnedBack = "partly rolled back", Superseded = "superseded" }
     /// What a release does with a service, network, secret or config.
     Action { Create = "create", Update = "update", Remove = "remove", None = "none" }
     /// What becomes of a volume or path. `Shared` files are on a server or device.

@@ -1,7 +1,9 @@
 //! `stack history` and `stack rollback`.
 
 use http::Method;
-use wsw_engine_types::release::{ReleaseRequest, ReleaseState, ReleaseSummary, ServiceState};
+use wsw_engine_types::release::{
+    Reach, ReleaseRequest, ReleaseState, ReleaseSummary, ServiceState,
+};
 
 use super::{plan, release};
 use crate::{
@@ -191,7 +193,7 @@ fn previous(all: &[ReleaseSummary]) -> Option<u64> {
     let origin = origin.filter(|_| current.state == ReleaseState::Complete);
     let is_earlier = |it: &&ReleaseSummary| {
         it.state == ReleaseState::Complete
-            && it.reach.is_none()
+            && it.reach != Some(Reach::TurnedBack)
             && it.number < origin.unwrap_or(current.number)
     };
     effective.find(is_earlier).map(|it| it.number)

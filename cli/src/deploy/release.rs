@@ -196,6 +196,9 @@ fn outcome(stack: &str, release: &ReleaseSummary, logs: &[String]) -> Result<(),
         (ReleaseState::Complete, Some(Reach::Pending)) => output::line(&format!(
             "Release {number} of {stack} is pending: {remark}."
         )),
+        (ReleaseState::Complete, Some(Reach::Superseded)) => output::line(&format!(
+            "Release {number} of {stack} is superseded: {remark}."
+        )),
         (ReleaseState::Complete, Some(_)) => Err(Error::Plain(format!(
             "Release {number} of {stack} is partly rolled back: {remark}\nwsw service ps shows the cause. After you have removed it, try again with wsw service update --force."
         ))),

@@ -35,6 +35,7 @@ impl Runtime {
             all.push(ProjectFiles {
                 volume: volume.to_owned(),
                 service: request.service_name.clone(),
+                service_id: request.service,
                 restarts: request.spec.force_update,
                 image,
                 layer,

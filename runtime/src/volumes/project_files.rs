@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
+use wsw_api::ServiceId;
 use wsw_api::reference::is_digest;
 use wsw_api::volume::project::{IN_IMAGE, MAX_FOLLOWED_BYTES, MAX_FOLLOWED_FILES, Merge, Version};
 use wsw_archive::listed::{self, Listed};
@@ -34,9 +35,9 @@ struct Record {
     base: Option<Version>,
     /// Files of a change that has not ended.
     unfinished: BTreeSet<String>,
-    /// The image that each service has last started with, and its count of forced restarts. Other restarts take no
-    /// files back.
-    applied: BTreeMap<String, (String, u64)>,
+    /// For each name of a service: its ID, the image that it has last started with, and its count of forced restarts.
+    /// Other restarts take no files back.
+    applied: BTreeMap<String, (ServiceId, String, u64)>,
     /// The files that the last image could execute. Modes are no part of a digest, since many tasks change them.
     programs: Option<BTreeSet<String>>,
     /// The last one is that of the base.
@@ -60,6 +61,7 @@ struct Waiver {
 pub(crate) struct ProjectFiles {
     pub volume: String,
     pub service: String,
+    pub service_id: ServiceId,
     pub restarts: u64,
     pub image: String,
     /// The image's only layer, unpacked.
@@ -384,7 +386,7 @@ impl Volumes {
     pub(crate) fn follow_project(&self, wanted: &ProjectFiles) -> io::Result<()> {
         let mut follower = Follower::open(self, &wanted.volume)?;
         let record = &follower.record;
-        let start = (wanted.image.clone(), wanted.restarts);
+        let start = (wanted.service_id, wanted.image.clone(), wanted.restarts);
         let may_catch_up =
             !record.waiver.earlier.is_empty() && record.earlier.last() == Some(&wanted.image);
         if record.applied.get(&wanted.service) == Some(&start)

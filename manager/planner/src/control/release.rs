@@ -3,6 +3,7 @@
 //! Invariants: a stack has at most one release in progress, and one that is staged.
 
 use super::Decision;
+use super::sources::restore_variables;
 use crate::Store;
 use crate::refusal::invalid;
 use crate::store::StoredRelease;
@@ -122,7 +123,10 @@ pub(super) fn begin(
             if it.head.id == id && !it.head.is_preparing && versions.iter().all(is_as_seen) =>
         {
             let begun = put(changed(&it.head, State::Deploying, None, now));
-            let variables = super::sources::restore_variables(view, &it.head);
+            let left = view
+                .running_release(stack)
+                .filter(|_| it.head.restores.is_some());
+            let variables = left.and_then(|left| restore_variables(view, &left.head, &it.head));
             done([begun].into_iter().chain(variables).collect())
         }
         _ => Err(overtaken(stack)),
@@ -141,7 +145,9 @@ pub(super) fn cancel(view: &Store, stack: &str, now: Time) -> Result<Decision> {
         ..Failure::default()
     };
     let head = changed(&release.head, State::RollingBack, Some(failure), now);
-    done(vec![put(head)])
+    let running = view.running_release(stack);
+    let variables = running.and_then(|it| restore_variables(view, &head, &it.head));
+    done([put(head)].into_iter().chain(variables).collect())
 }
 
 pub(super) fn prune(view: &Store, stack: &str) -> Result<Decision> {

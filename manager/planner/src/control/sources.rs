@@ -157,17 +157,13 @@ fn set_variables(
     }
 }
 
-/// Gives a source the variables of the release that its stack goes back to.
-pub(super) fn restore_variables(view: &Store, release: &Release) -> Option<Change> {
-    let source = view
-        .source(&release.stack)
-        .filter(|_| release.restores.is_some())?;
-    // A variable that no release has deployed yet stays.
-    let running = &view.running_release(&release.stack)?.head.variables;
+/// Gives a source the variables of the release that its stack goes back to. One that neither release has deployed stays.
+pub(super) fn restore_variables(view: &Store, from: &Release, to: &Release) -> Option<Change> {
+    let source = view.source(&to.stack)?;
     let mut restored = (**source).clone();
-    let names = running.keys().chain(release.variables.keys());
-    for name in names.filter(|it| running.get(*it) != release.variables.get(*it)) {
-        match release.variables.get(name) {
+    let names = from.variables.keys().chain(to.variables.keys());
+    for name in names.filter(|it| from.variables.get(*it) != to.variables.get(*it)) {
+        match to.variables.get(name) {
             Some(value) => restored.variables.insert(name.clone(), value.clone()),
             None => restored.variables.remove(name),
         };

@@ -22,6 +22,12 @@ fn of(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &str)> {
     project_files(&spec.task.container).map(|(volume, image, _)| (volume, image))
 }
 
+/// True if a service gets the files of a volume that it does not have now. Its node may remember them from an earlier
+/// time, and brings them again only after a forced restart.
+pub fn gains_files(current: &ServiceSpec, new: &ServiceSpec) -> bool {
+    of(new).any(|(volume, _)| of(current).all(|(own, _)| own != volume))
+}
+
 /// Makes the earlier version of a service start again if it had other files.
 pub(super) fn restart(part: &Part, earlier: &mut Arc<ServiceSpec>) {
     if changed(part).next().is_some() {

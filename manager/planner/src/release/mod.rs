@@ -30,6 +30,7 @@ pub(crate) use agenda::Stacks;
 pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_servers};
 pub use departures::{Departure, departures};
 pub use difference::{difference, pauses};
+pub use files::gains_files;
 pub use preview::{begin, next_number, review, successions, try_out};
 pub use reach::{Reach, reach};
 pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};
@@ -88,7 +89,7 @@ pub(crate) fn due(view: &Store, stack: &str, fetched: Option<&Fetched>, now: Tim
     for release in view.releases_of(stack) {
         due.is_busy |= release.head.state.is_in_progress();
         if release.head.state == State::Deploying && fetch::is_untouched(release) {
-            let earlier = reach::with_late_failure(view, stack);
+            let earlier = reach::with_last_reach(view, stack);
             due.actions.extend(earlier.map(Box::new).map(Action::Put));
         }
         match (release.head.state, fetched) {
@@ -439,4 +440,22 @@ pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, Str
             None => (done, requests.to_owned()),
         },
     }
+}
+
+/// True if a service is a job that has run in the version of this release.
+pub fn has_run_job(view: &Store, head: &Release, part: &Part) -> bool {
+    let Some(spec) = part.spec.as_ref().filter(|spec| spec.mode.is_job()) else {
+        return false;
+    };
+    let is_written = matches!(part.step, Step::Applied(_) | Step::Reverted(_));
+    if Automation::of_stored(&spec.annotations.labels)
+        .schedule
+        .is_none()
+    {
+        return is_written && head.restores.is_none();
+    }
+
+    let service = view.service_in(&head.stack, &part.name);
+    let mut runs = service.iter().flat_map(|it| view.tasks_of_service(&it.id));
+    is_written && runs.any(|task| task.meta.created_at >= head.created_at)
 }

@@ -3,6 +3,8 @@
 use super::data::node_names;
 use crate::Store;
 use crate::plan::behind;
+use crate::store::StoredRelease;
+use wsw_api::feature::Feature;
 use wsw_api::object::Service;
 use wsw_api::release::{Failure, Release, State};
 
@@ -13,6 +15,8 @@ pub enum Reach {
     Pending(String),
     /// It has failed on a node that has returned.
     TurnedBack(String),
+    /// A later release has completed while this one was pending.
+    Superseded(String),
 }
 
 /// Says for which nodes a service waits, if it does.
@@ -21,38 +25,46 @@ pub(super) fn pending_on(view: &Store, service: &Service) -> Option<String> {
     (!nodes.is_empty()).then(|| format!("waits for {}", node_names(view, &nodes)))
 }
 
-/// Returns the running release with the failure on a node that has returned, which its services are about to forget.
-pub(super) fn with_late_failure(view: &Store, stack: &str) -> Option<Release> {
-    let running = &view.running_release(stack)?.head;
-    let Reach::TurnedBack(message) = reach(view, running).filter(|_| running.failure.is_none())?
-    else {
-        return None;
-    };
-    Some(Release {
-        failure: Some(Failure {
-            message,
+/// Returns the running release with its reach, which its services are about to forget; none if that is stored.
+pub(super) fn with_last_reach(view: &Store, stack: &str) -> Option<Release> {
+    let running = view.running_release(stack)?;
+    let mut head = Release::clone(&running.head);
+    head.unreached = first_of(view, running, |it| {
+        let nodes = behind(view, it).pending;
+        (!nodes.is_empty()).then(|| format!("did not reach {}", node_names(view, &nodes)))
+    });
+    head.failure = head.failure.or_else(|| {
+        Some(Failure {
+            message: first_of(view, running, |it| behind(view, it).failure)?,
             ..Failure::default()
-        }),
-        ..Release::clone(running)
-    })
+        })
+    });
+    (head != *running.head && view.knows(Feature::FetchAhead)).then_some(head)
 }
 
-/// Returns none for a release that runs everywhere, has not completed, or was replaced before it failed anywhere.
+/// Returns none for a release that has not completed, or has run everywhere.
 pub fn reach(view: &Store, head: &Release) -> Option<Reach> {
     let running = view.running_release(&head.stack)?;
+    if head.state != State::Complete {
+        return None;
+    }
     if running.head.number != head.number {
-        let failure = head
-            .failure
-            .clone()
-            .filter(|_| head.state == State::Complete);
-        return failure.map(|it| Reach::TurnedBack(it.message));
+        let failure = head.failure.clone().map(|it| Reach::TurnedBack(it.message));
+        return failure.or_else(|| head.unreached.clone().map(Reach::Superseded));
     }
 
-    let names = running.parts.keys();
-    let services = Vec::from_iter(names.filter_map(|name| view.service_in(&head.stack, name)));
-    let first = |of: &dyn Fn(&Service) -> Option<String>| {
-        (services.iter()).find_map(|it| Some(format!("{}: {}", it.name(), of(it)?)))
-    };
-    let failure = first(&|it| behind(view, it).failure).map(Reach::TurnedBack);
-    failure.or_else(|| first(&|it| pending_on(view, it)).map(Reach::Pending))
+    let failure = first_of(view, running, |it| behind(view, it).failure);
+    let pending = || first_of(view, running, |it| pending_on(view, it));
+    (failure.map(Reach::TurnedBack)).or_else(|| pending().map(Reach::Pending))
+}
+
+/// Returns the first remark about a service of the release, after the service's name.
+fn first_of(
+    view: &Store,
+    release: &StoredRelease,
+    remark: impl Fn(&Service) -> Option<String>,
+) -> Option<String> {
+    let names = release.parts.keys();
+    let mut services = names.filter_map(|name| view.service_in(&release.head.stack, name));
+    services.find_map(|it| Some(format!("{}: {}", it.name(), remark(it)?)))
 }

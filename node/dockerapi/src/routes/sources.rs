@@ -10,6 +10,7 @@ use wsw_api::access::Role;
 use wsw_api::control::Write;
 use wsw_api::credential::{Bound, Destination};
 use wsw_api::feature::Feature;
+use wsw_api::outside::Outside;
 use wsw_api::payload::PayloadData;
 use wsw_api::release::State;
 use wsw_api::source::{
@@ -27,6 +28,8 @@ const DEFAULT_INTERVAL: Nanos = MINUTE;
 const DEFAULT_MAX_SIZE: u64 = 2 << 30;
 /// Bytes that JSON can make of one.
 const JSON_GROWTH: usize = 6;
+const ON_A_COPY: &str =
+    "this swarm is a copy, and deploys nothing before wsw swarm update --copy-allow sources";
 
 pub(super) fn find(view: &Store, stack: &str) -> Result<Arc<Source>, Error> {
     let missing = || Error::not_found(format!("stack {stack} has no source"));
@@ -37,10 +40,12 @@ pub(super) fn find(view: &Store, stack: &str) -> Result<Arc<Source>, Error> {
 fn state(view: &Store, source: &Source) -> (SourceState, String) {
     let outcome = source.attempt.as_ref().map(|it| it.outcome.as_ref());
     let (state, error) = match (view.release_of(source).map(|it| &it.head), outcome) {
-        (Some(head), _) if let Some(reach) = release::reach(view, head) => match reach {
-            Reach::Pending(why) => (SourceState::Pending, why),
-            Reach::TurnedBack(why) => (SourceState::Failed, why),
-        },
+        (Some(head), _) if let Some(Reach::Pending(why)) = release::reach(view, head) => {
+            (SourceState::Pending, why)
+        }
+        (Some(head), _) if let Some(Reach::TurnedBack(why)) = release::reach(view, head) => {
+            (SourceState::Failed, why)
+        }
         (Some(head), _) => {
             let why = head.failure.clone().unwrap_or_default();
             let state = match head.state {
@@ -71,6 +76,7 @@ fn state(view: &Store, source: &Source) -> (SourceState, String) {
         SourceState::Building | SourceState::Deploying | SourceState::RollingBack
     );
     match &source.error {
+        _ if !view.allows(Outside::Sources) => (SourceState::Paused, ON_A_COPY.into()),
         _ if source.is_paused => (SourceState::Paused, error),
         Some(why) if !is_busy => (SourceState::Retrying, why.clone()),
         None if source.request.is_some() => (SourceState::Waiting, hold(view, source)),

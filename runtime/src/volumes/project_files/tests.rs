@@ -28,6 +28,7 @@ impl Shop {
         self.1.follow_project(&ProjectFiles {
             volume: "conf".into(),
             service: service.into(),
+            service_id: Default::default(),
             restarts: 0,
             image: image.into(),
             layer,

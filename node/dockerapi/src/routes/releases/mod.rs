@@ -22,7 +22,7 @@ use trial::Trial;
 use wsw_api::access::Role;
 use wsw_api::control::Write;
 use wsw_api::feature::Feature;
-use wsw_api::release::{DEFAULT_TIMEOUT, Release, State, Step};
+use wsw_api::release::{DEFAULT_TIMEOUT, Release, State};
 use wsw_api::{Error, host_labels};
 use wsw_engine_types::release::{
     Reach, ReleaseRequest, ReleaseState, ReleaseSummary, ServiceProgress,
@@ -68,21 +68,26 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
     let failure = head.failure.clone().unwrap_or_default();
     let services = parts.values().map(|part| {
         let (state, detail) = release::progress(view, head, part);
-        let is_written = matches!(part.step, Step::Applied(_) | Step::Reverted(_));
-        let is_job = part.spec.as_ref().is_some_and(|spec| spec.mode.is_job());
         ServiceProgress {
             name: part.name.clone(),
             state: state.into(),
             detail: handovers.remove(&part.name).unwrap_or(detail),
-            job: is_job && is_written && head.restores.is_none(),
+            job: release::has_run_job(view, head, part),
         }
     });
     let mut earlier = view.releases_of(&head.stack).map(|it| &it.head);
     let previous = earlier.rfind(|it| it.number < head.number && it.state == State::Complete);
+    let variables = changed_variables(previous.map(|it| &**it), head);
     let (reach, remark) = match release::reach(view, head) {
         Some(release::Reach::Pending(why)) => (Some(Reach::Pending), why),
         Some(release::Reach::TurnedBack(why)) => (Some(Reach::TurnedBack), why),
-        None => (None, changed_variables(previous.map(|it| &**it), head)),
+        Some(release::Reach::Superseded(why)) if variables.is_empty() => {
+            (Some(Reach::Superseded), why)
+        }
+        Some(release::Reach::Superseded(why)) => {
+            (Some(Reach::Superseded), format!("{variables}; {why}"))
+        }
+        None => (None, variables),
     };
     ReleaseSummary {
         reach,

@@ -171,8 +171,11 @@ impl Trial {
                 }
             }
             // A restart by hand is no difference.
-            let restarts = (view.service_by_name(&name)).map_or(0, |it| it.spec.task.force_update);
-            spec.task.force_update = restarts.wrapping_add(stopped.contains(&name).into());
+            let current = view.service_by_name(&name).map(|it| &it.spec);
+            let restarts = current.map_or(0, |it| it.task.force_update);
+            let is_forced = stopped.contains(&name)
+                || current.is_some_and(|it| release::gains_files(it, &spec));
+            spec.task.force_update = restarts.wrapping_add(is_forced.into());
             let own_volume = |task, target: &str| call.backend.own_volume(task, target);
             let remarks = match hints.get(&name) {
                 Some(hints) => kept::complete(view, &mut spec, hints, &own_volume),
