@@ -14,12 +14,12 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-const PASSWORD: &str = "correct horse";
+pub const PASSWORD: &str = "correct horse";
 const NAMES: [&str; 3] = ["one", "two", "three"];
 
 for_each_kind!(long: all_machines_are_lost);
 
-fn set_repository(manager: &Node, directory: &Path) {
+pub fn set_repository(manager: &Node, directory: &Path) {
     store(manager, "secret", "keys", PASSWORD);
     let update = format!(
         "swarm update --backup-to {} --backup-secret keys",
@@ -28,7 +28,7 @@ fn set_repository(manager: &Node, directory: &Path) {
     manager.line(&update).ok();
 }
 
-fn restore(node: &Node, directory: &Path, password: &str, flags: &[&str]) -> Command {
+pub fn restore(node: &Node, directory: &Path, password: &str, flags: &[&str]) -> Command {
     let arguments = ["swarm", "restore", "--from", directory.to_str().unwrap()];
     let mut command = node.client(Path::new(*WSW), &[&arguments, flags].concat());
     command.env("RESTIC_PASSWORD", password);

@@ -21,7 +21,7 @@ pub fn faketime() -> PathBuf {
 }
 
 /// Starts a node whose wall clock differs from the machine's by the offset in a file.
-fn clocked(file: &Path) -> Node {
+pub fn clocked(file: &Path) -> Node {
     let env = [
         ("LD_PRELOAD", faketime().to_string_lossy().into_owned()),
         (
@@ -41,7 +41,7 @@ fn clocked(file: &Path) -> Node {
 }
 
 /// Sets a node's clock ahead by this number of hours.
-fn step(file: &Path, hours: i32) {
+pub fn step(file: &Path, hours: i32) {
     let beside = file.with_extension("new");
     std::fs::write(&beside, format!("{hours:+}h\n")).unwrap();
     std::fs::rename(beside, file).unwrap();

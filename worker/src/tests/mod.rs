@@ -3,6 +3,7 @@
 mod agent;
 mod crash;
 pub(crate) mod fake;
+mod fetches;
 mod ingress;
 mod leader;
 mod load;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
+use wsw_api::fetch::{Fetch, FetchProgress};
 use wsw_api::standalone::Owner;
 use wsw_api::usage::Usage;
 use wsw_api::{ServiceId, TaskId, Time};
@@ -64,6 +65,8 @@ pub(crate) struct Script {
     /// Tasks whose volumes stay.
     pub(crate) kept: Mutex<BTreeSet<TaskId>>,
     pub(crate) overlay: Arc<Recorder>,
+    /// Errors that `fetch` returns before it succeeds.
+    pub(crate) fetch_errors: Mutex<Vec<Error>>,
     steps: tokio::sync::Mutex<()>,
     busy: AtomicUsize,
     pub(crate) most_busy: AtomicUsize,
@@ -79,6 +82,7 @@ impl Script {
             adoptable,
             kept: Mutex::default(),
             overlay: Arc::default(),
+            fetch_errors: Mutex::default(),
             steps: tokio::sync::Mutex::default(),
             busy: AtomicUsize::new(0),
             most_busy: AtomicUsize::new(0),
@@ -168,6 +172,9 @@ impl Executor for ScriptHandle {
         }
         *guest.request.lock() = Some(task);
         controller
+    }
+    async fn fetch(&self, _: &Fetch, _: &(dyn Fn(FetchProgress) + Sync)) -> Result<()> {
+        self.0.fetch_errors.lock().pop().map_or(Ok(()), Err)
     }
     fn keep(&self, exited: Vec<TaskRequest>) {
         let tasks = exited.iter().map(|request| request.task);

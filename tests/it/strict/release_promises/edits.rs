@@ -3,14 +3,16 @@
 
 use crate::harness::gateway::{Kind, Site, Visitor};
 use crate::harness::project::{PATIENT, Project};
-use crate::harness::{run, sized, until_value};
+use crate::harness::{for_each_kind, run, sized};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_test_support::corrupt::Mutator;
+
+for_each_kind!(swarm_is_as_the_project_says_after_each_release_and_rollback);
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Edits in one swarm.
 const LENGTH: u64 = 100;
-/// Copies what a task has got to one page.
+/// Copies what a container has got to one page.
 const SERVER: &str = "[sh, -c, 'mkdir /www; (echo $$WORD; cat /run/secrets/* /fixed /own /dir/*) >/www/page; exec httpd -f -h /www']";
 
 /// Each number is the version of one thing that a service gets.
@@ -45,7 +47,13 @@ fn edit(services: &mut Services, dice: &mut Mutator, version: u64) {
     }
 }
 
-fn write(project: &Project, services: &Services, fails: bool) {
+fn write(project: &Project, kind: Kind, services: &Services, fails: bool) {
+    let program = match kind {
+        Kind::Container => {
+            format!("image: eon01/infinite, stop_signal: SIGKILL, command: {SERVER}")
+        }
+        Kind::Wasm => "image: lab".to_owned(),
+    };
     let (mut text, mut secrets) = (String::new(), String::new());
     for (name, it) in services {
         let _ = std::fs::remove_dir_all(project.path().join(name));
@@ -70,7 +78,7 @@ fn write(project: &Project, services: &Services, fails: bool) {
         let (host, variable) = (it.host, it.variable);
         text += &format!(
             "  {name}:
-    {{image: eon01/infinite, stop_signal: SIGKILL, command: {SERVER}, environment: [WORD={variable}], secrets: [{name}],
+    {{{program}, environment: [WORD={variable}], secrets: [{name}],
     volumes: ['./{name}/fixed:/fixed:ro', './{name}/own:/own', './{name}/dir:/dir'], deploy: *fast,
     labels: {{wsw.http.route: {name}{host}.test, wsw.http.tls: 'off', wsw.http.auth: {name}-users}}}}\n"
         );
@@ -79,7 +87,7 @@ fn write(project: &Project, services: &Services, fails: bool) {
     }
     if fails {
         let others = Vec::from_iter(services.keys().copied()).join(", ");
-        let keys = Kind::Container.failing();
+        let keys = kind.failing();
         text += &format!(
             "  last: {{{keys}, restart: 'no', depends_on: [{others}], deploy: {PATIENT}}}\n"
         );
@@ -87,7 +95,31 @@ fn write(project: &Project, services: &Services, fails: bool) {
     project.compose(&format!("services:\n{text}secrets:\n{secrets}"));
 }
 
-fn check(site: &Site, services: &Services) {
+/// Returns what the task of a service has got: its variable, and then its files.
+fn page(site: &Site, kind: Kind, name: &str, service: &Service) -> String {
+    let visitor = Visitor::at(site).with(&["-u", &format!("u{}:test", service.user)]);
+    let url = |path: &str| format!("http://{name}{}.test/{path}", service.host);
+    let first = match kind {
+        Kind::Container => "page".to_owned(),
+        Kind::Wasm => format!("file/run/secrets/{name}"),
+    };
+    // The gateway gets its table a moment later.
+    let first = visitor.wait(&url(&first), 200).body;
+    if kind == Kind::Container {
+        return first;
+    }
+
+    let task = site.running(&format!("app_{name}")).into_keys().next();
+    let task = site.json(&format!("/tasks/{}", task.unwrap()));
+    let variable = task["Spec"]["ContainerSpec"]["Env"][0].as_str().unwrap();
+    let files = ["fixed", "own", "dir/a", "dir/b", "dir/y", "dir/z"];
+    let files = files.map(|file| visitor.get(&url(&format!("file/{file}"))));
+    let found = files.into_iter().filter(|it| it.status == 200);
+    let found: String = found.map(|it| it.body).collect();
+    format!("{}\n{first}{found}", variable.trim_start_matches("WORD="))
+}
+
+fn check(site: &Site, kind: Kind, services: &Services) {
     let listed = |line: &str| BTreeSet::from_iter(site.line(line).ok().lines().map(str::to_owned));
     let names = services.keys().map(|name| format!("app_{name}"));
     assert_eq!(listed("service ls --format {{.Name}}"), names.collect());
@@ -109,23 +141,16 @@ fn check(site: &Site, services: &Services) {
             ..
         } = it;
         let files: String = files.collect();
-        let page = format!(
+        let wanted = format!(
             "{variable}\nsecret {secret}\nfixed {fixed}\nown {own}\n{files}dir/y 0\ndir/z 0\n"
         );
-        let visitor = Visitor::at(site).with(&["-u", &format!("u{}:test", it.user)]);
-        let url = format!("http://{name}{}.test/page", it.host);
-        // The gateway gets its table a moment later.
-        let answer = until_value(
-            "the page",
-            || visitor.try_get(&url).ok().map(|it| (it.status, it.body)),
-            |it| it.as_ref().is_some_and(|it| it.0 == 200),
-        );
-        assert_eq!(answer.unwrap().1, page, "{name}");
+        assert_eq!(page(site, kind, name, it), wanted, "{name}");
     }
 }
 
-fn play(seed: u64, length: u64) {
-    let (site, project) = (Site::of(1, Kind::Container), Project::new(""));
+fn play(kind: Kind, seed: u64, length: u64) {
+    let (site, project) = (Site::of(1, kind), Project::new(""));
+    kind.load(&site.cluster);
     let (mut dice, mut history) = (Mutator::new(seed), Vec::<(String, Services)>::new());
     let mut services = Services::from([("a", Service::default())]);
     for version in 1..=length {
@@ -143,16 +168,16 @@ fn play(seed: u64, length: u64) {
                 services = earlier.clone();
             }
             (1, Some(_)) => {
-                write(&project, &next, true);
+                write(&project, kind, &next, true);
                 assert!(deploy().failed().contains("was rolled back"));
             }
             _ => {
-                write(&project, &next, false);
+                write(&project, kind, &next, false);
                 deploy().ok();
                 services = next;
             }
         }
-        check(&site, &services);
+        check(&site, kind, &services);
 
         let releases = site.releases();
         let last = releases
@@ -163,15 +188,14 @@ fn play(seed: u64, length: u64) {
     }
 }
 
-#[test]
-fn swarm_is_as_the_project_says_after_each_release_and_rollback() {
+fn swarm_is_as_the_project_says_after_each_release_and_rollback(kind: Kind) {
     let number = |name: &str| Some(std::env::var(name).ok()?.parse::<u64>().unwrap());
     let first = number("WSW_EDIT_SEED").unwrap_or(1);
-    let count = number("WSW_EDITS").unwrap_or(sized(12, 2_000));
+    let count = number("WSW_EDITS").unwrap_or(sized(12, 1_000));
     for swarm in 0..count.div_ceil(LENGTH) {
         let length = LENGTH.min(count - swarm * LENGTH);
         // The thread enters the network of its swarm.
-        let played = std::thread::spawn(move || play(first + swarm, length)).join();
+        let played = std::thread::spawn(move || play(kind, first + swarm, length)).join();
         played.unwrap_or_else(|_| panic!("seed {} fails", first + swarm));
     }
     println!("{count} edits, no difference");

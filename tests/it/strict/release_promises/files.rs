@@ -12,6 +12,7 @@ use std::path::PathBuf;
 for_each_kind!(
     edits_arrive_go_back_and_stop_at_a_conflict,
     file_that_git_ignores_later_stays,
+    rollback_brings_the_files_back_from_another_service,
     rollback_restarts_a_service_that_shares_the_files,
     moved_and_restored_volumes_go_on_following
 );
@@ -102,6 +103,32 @@ fn file_that_git_ignores_later_stays(kind: Kind) {
     deploy("--yes").ok();
     let read = |name| fs::read_to_string(conf_volume(node).join(name)).unwrap();
     assert_eq!([read("a"), read("rows")], ["edited", "seed"]);
+}
+
+fn rollback_brings_the_files_back_from_another_service(kind: Kind) {
+    let cluster = Cluster::of(0);
+    kind.load(&cluster);
+    let (node, project) = (&cluster.manager, Project::new(""));
+    let works = match kind {
+        Kind::Container => "image: eon01/infinite, stop_signal: SIGKILL, deploy: *fast",
+        Kind::Wasm => "image: files, command: wait, deploy: *fast",
+    };
+    let deploy = |word: &str, writer: &str, other: &str| {
+        project.write("conf/a", word);
+        project.compose(&format!(
+            "services: {{{writer}: {{{works}, volumes: ['./conf:/conf']}}, {other}: {{{works}}}}}"
+        ));
+        run(&mut project.over_ssh(node, "--yes --force")).ok();
+    };
+    let read = || fs::read_to_string(conf_volume(node).join("a")).unwrap();
+    deploy("first", "web", "other");
+
+    for (writer, other) in [("renamed", "other"), ("other", "web")] {
+        deploy("second", writer, other);
+        assert_eq!(read(), "second");
+        node.line("stack rollback --force app 1").ok();
+        assert_eq!(read(), "first", "{writer}");
+    }
 }
 
 fn rollback_restarts_a_service_that_shares_the_files(kind: Kind) {

@@ -12,7 +12,7 @@ for_each_kind!(
 );
 
 /// Writes the context of an image that runs for ever, and has a file that cannot be compressed.
-fn write_context(project: &Project, kind: Kind, kibibytes: u64) {
+pub(super) fn write_context(project: &Project, kind: Kind, kibibytes: u64) {
     let mut dice = Mutator::new(kibibytes);
     let payload = (0..kibibytes * 128).flat_map(|_| dice.number().to_le_bytes());
     project.write("payload", Vec::from_iter(payload));
@@ -24,7 +24,7 @@ fn write_context(project: &Project, kind: Kind, kibibytes: u64) {
     project.write("Dockerfile", dockerfile);
 }
 
-fn platform(kind: Kind) -> &'static str {
+pub(super) fn platform(kind: Kind) -> &'static str {
     match kind {
         Kind::Container => "",
         Kind::Wasm => "wasi/wasm",

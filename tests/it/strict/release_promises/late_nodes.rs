@@ -28,16 +28,18 @@ fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
     site.cluster
         .wait_state(&site.cluster.workers[0].id(), "down");
     site.cluster.set_heartbeat("10s");
+    write(&format!("{good}, environment: [V=2]"));
+    project.deploy(&site).ok();
     write(kind.failing());
     let said = project.deploy(&site).ok();
     assert!(
-        said.contains("Release 2 of app is pending: app_till: waits for"),
+        said.contains("Release 3 of app is pending: app_till: waits for"),
         "{said}"
     );
-    site.wait_release("2 pending");
+    site.wait_release("2 superseded, 3 pending");
 
     site.net.heal();
-    site.wait_release("2 partly rolled back");
+    site.wait_release("3 partly rolled back");
     let failing_tasks = || {
         let tasks = site.tasks("app_till").into_iter();
         let wanted = tasks.filter(|it| it["DesiredState"] == "running");
@@ -52,15 +54,15 @@ fn offline_node_is_pending_and_goes_back_alone(kind: Kind) {
 
     let again = project.deploy(&site).failed();
     assert!(
-        again.contains("Release 2 of app is partly rolled back"),
+        again.contains("Release 3 of app is partly rolled back"),
         "{again}"
     );
 
-    write(&format!("{good}, environment: [V=3]"));
+    write(&format!("{good}, environment: [V=4]"));
     project.deploy(&site).ok();
-    site.wait_release("2 partly rolled back, 3 complete");
+    site.wait_release("3 partly rolled back, 4 complete");
     let back = site.line("stack rollback --dry-run app").ok();
-    assert!(back.starts_with("Going back to release 1 ("), "{back}");
+    assert!(back.starts_with("Going back to release 2 ("), "{back}");
 }
 
 fn release_whose_files_a_returning_node_refuses_is_not_complete(kind: Kind) {

@@ -65,6 +65,19 @@ fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
     assert_eq!(site.line("source env ls app").ok(), "EARLY\nLATER\n");
     site.line("source resume app").ok();
 
+    // A release that is cancelled takes its variable back too.
+    let patient = compose.replace(
+        "*fast",
+        "{update_config: {monitor: '${MONITOR:-200ms}'}, rollback_config: {monitor: 200ms}}",
+    );
+    repository.commit(&[("deploy/compose.yaml", &patient)]);
+    site.line("source sync app").ok();
+    site.line("source env set -d app MONITOR=1h WORD=cancelled")
+        .ok();
+    site.wait_release("deploying");
+    site.line("stack rollback app").ok();
+    assert_eq!(site.line("source env ls app").ok(), "EARLY\nLATER\n");
+
     site.line("source env set app WORD=again").ok();
     site.line("source env rm app WORD").ok();
     assert_eq!(word(), "WORD=stored");
