@@ -66,7 +66,10 @@ impl Stages {
 impl Service {
     /// True while its spec has not passed all its stages, so the previous one is still in force.
     pub fn is_staged(&self) -> bool {
-        self.stage().is_some() && Stages::of_stored(&self.spec.annotations.labels).is_some()
+        let progress = self.update_status.as_ref().and_then(|it| it.progress);
+        self.stage().is_some()
+            && progress.is_some_and(|it| !it.is_late)
+            && Stages::of_stored(&self.spec.annotations.labels).is_some()
     }
 }
 

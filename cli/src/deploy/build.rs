@@ -110,11 +110,9 @@ pub(super) async fn all(
             .flatten()
             .filter(|it| it.0.starts_with(IMAGE_MOUNT) || it.0.starts_with(PROJECT_FILES));
         for (_, value) in mounts {
-            if let Some((image, path)) = value
-                .split_once(' ')
-                .filter(|it| built.contains(&it.0.to_owned()))
-            {
-                *value = match digest(session, image).await {
+            let (image, path) = mounted(value);
+            if built.contains(&image) {
+                *value = match digest(session, &image).await {
                     Ok(digest) => format!("{image}@{digest} {path}").trim_end().to_owned(),
                     Err(_) if is_dry => continue,
                     Err(error) => return Err(error),
@@ -144,6 +142,12 @@ pub(super) async fn all(
         }
     }
     Ok(())
+}
+
+/// Splits the value of a label that mounts an image: its name as a build has it, and the rest.
+pub(super) fn mounted(value: &str) -> (String, &str) {
+    let (image, rest) = value.split_once(' ').unwrap_or((value, ""));
+    (crate::format::reference::normalize(image), rest)
 }
 
 /// Groups the builds so that each comes after those of its further contexts.

@@ -1,10 +1,10 @@
 //! Gives the images that a project builds names of its stack. Names of images are shared by all stacks, so
 //! one with grants may not build `postgres:17`, or `app` as every other project does.
 
-use super::translate::Stack;
+use super::{build::mounted, translate::Stack};
 use crate::{Session, errors::Error};
 use std::collections::BTreeMap;
-use wsw_api::{access::Name, reference::Parts};
+use wsw_api::{access::Name, labels::IMAGE_MOUNT, reference::Parts};
 use wsw_engine_types::access::StackGrants;
 
 pub(super) async fn rename(session: &Session, name: &str, stack: &mut Stack) -> Result<(), Error> {
@@ -28,10 +28,20 @@ pub(super) async fn rename(session: &Session, name: &str, stack: &mut Stack) -> 
     let renamed: BTreeMap<String, String> = renamed.collect();
     let services = stack.request.services.iter_mut().flatten();
     let tasks = services.filter_map(|service| service.spec.as_mut()?.task.as_mut());
-    let running = tasks.filter_map(|task| task.container.as_mut()?.image.as_mut());
+    let mut running = Vec::new();
+    for container in tasks.filter_map(|task| task.container.as_mut()) {
+        running.extend(&mut container.image);
+        let labels = container.labels.iter_mut().flatten();
+        for (_, value) in labels.filter(|it| it.0.starts_with(IMAGE_MOUNT)) {
+            let (image, path) = mounted(value);
+            if let Some(new) = renamed.get(&image) {
+                *value = format!("{new} {path}").trim_end().to_owned();
+            }
+        }
+    }
     let built = stack.builds.iter_mut();
     let built = built.flat_map(|it| it.images.iter_mut().chain(it.contexts.values_mut()));
-    for image in running.chain(built) {
+    for image in running.into_iter().chain(built) {
         if let Some(new) = renamed.get(image) {
             image.clone_from(new);
         }

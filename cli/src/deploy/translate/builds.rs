@@ -8,7 +8,7 @@ use wsw_api::payload::PayloadKind;
 
 use super::{Moved, Translation, mounts};
 use crate::{
-    compose::project::{entries, items, take, texts},
+    compose::project::{Project, entries, items, take, texts},
     deploy::shown,
     format::reference,
     image::build::is_remote,
@@ -72,17 +72,46 @@ impl Build {
     }
 }
 
+/// Returns the image of a service as the project names it.
+fn given_image(project: &Project, key: &str) -> String {
+    let service = &project.model["services"][key];
+    let given = service["image"].as_str();
+    let image = given.filter(|it| !it.is_empty() || service["build"].is_null());
+    image.map_or_else(
+        || format!("{}-{key}", project.name).to_lowercase(),
+        str::to_owned,
+    )
+}
+
+/// Returns the service that builds each image.
+pub(super) fn builders(project: &Project) -> BTreeMap<String, &str> {
+    let built = entries(&project.model["services"]).filter(|it| !it.1["build"].is_null());
+    built
+        .map(|(key, _)| {
+            (
+                reference::normalize(&given_image(project, key)),
+                key.as_str(),
+            )
+        })
+        .collect()
+}
+
 impl Translation<'_> {
-    /// Returns the image of a service, and adds its build if it has one.
+    /// Adds the build of an image that a service uses, if another one of the project has it.
+    pub(super) fn use_image(&mut self, image: &str) -> Result<(), String> {
+        let builder = self.builders.get(&reference::normalize(image)).copied();
+        builder.map_or(Ok(()), |key| self.image(key).map(drop))
+    }
+
+    /// Returns the image of a service, and adds its build if the project has one.
     pub(super) fn image(&mut self, key: &str) -> Result<String, String> {
         let service = &self.project.model["services"][key];
-        let (build, given) = (&service["build"], service["image"].as_str());
-        let default = || format!("{}-{key}", self.project.name).to_lowercase();
-        let image = given.filter(|it| !it.is_empty() || build.is_null());
-        let image = image.map_or_else(default, str::to_owned);
+        let (build, image) = (&service["build"], given_image(self.project, key));
         reference::validate(&image).map_err(|why| format!("services.{key}.image: {why}"))?;
         let image = reference::normalize(&image);
-        if !build.is_null() && self.built.insert(key.to_owned()) {
+        if build.is_null() {
+            self.use_image(&image)?;
+        } else if self.built.insert(key.to_owned()) {
             let given = Moved::new(format!("services.{key}.build"), build);
             let platform = service["platform"].as_str().filter(|it| !it.is_empty());
             self.build(key, image.clone(), given, platform)?;

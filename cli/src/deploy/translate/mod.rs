@@ -21,7 +21,7 @@ mod service;
 mod tests;
 mod together;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use wsw_api::payload::PayloadKind;
@@ -62,6 +62,8 @@ struct Translation<'a> {
     /// Paths of the project that some service writes to.
     written: BTreeSet<std::path::PathBuf>,
     builds: Vec<Build>,
+    /// The service that builds each image.
+    builders: BTreeMap<String, &'a str>,
     /// Services whose builds have been begun.
     built: BTreeSet<String>,
     never_pulled: BTreeSet<String>,
@@ -163,6 +165,7 @@ pub(super) fn stack(
         earlier,
         written: BTreeSet::new(),
         builds: Vec::new(),
+        builders: builds::builders(project),
         built: BTreeSet::new(),
         never_pulled: BTreeSet::new(),
         paths: Vec::new(),

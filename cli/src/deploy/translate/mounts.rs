@@ -41,6 +41,7 @@ impl Translation<'_> {
             let text = |key: &str| mount[key].as_str().unwrap_or_default();
             let (source, target) = (Path::new(text("source")), text("target"));
             if mount["type"] == "image" {
+                self.use_image(text("source"))?;
                 let path = mount["image"]["subpath"].as_str().unwrap_or_default();
                 service.to["labels"][format!("{IMAGE_MOUNT}{target}")] =
                     format!("{} {path}", text("source")).trim_end().into();

@@ -157,12 +157,12 @@ fn set_variables(
     }
 }
 
-/// Gives a source the variables of the release that its stack goes back to. One that neither release has deployed stays.
+/// Gives a source the variables of the release that its stack goes back to. A value that no release has deployed yet stays.
 pub(super) fn restore_variables(view: &Store, from: &Release, to: &Release) -> Option<Change> {
     let source = view.source(&to.stack)?;
     let mut restored = (**source).clone();
     let names = from.variables.keys().chain(to.variables.keys());
-    for name in names.filter(|it| from.variables.get(*it) != to.variables.get(*it)) {
+    for name in names.filter(|it| source.variables.get(*it) == from.variables.get(*it)) {
         match to.variables.get(name) {
             Some(value) => restored.variables.insert(name.clone(), value.clone()),
             None => restored.variables.remove(name),

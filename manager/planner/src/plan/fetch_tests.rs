@@ -225,6 +225,21 @@ fn version_that_fails_on_a_returning_node_is_rolled_back_there() {
 }
 
 #[test]
+fn nodes_that_return_together_keep_their_old_tasks_until_the_new_ones_have_been_judged() {
+    let (mut world, id) = started(0, UpdateOrder::StartFirst, &[(OFFLINE, "keep")]);
+    let set_all = |world: &mut World, state| [1, 2].map(|node| world.node_status(node, state));
+    set_all(&mut world, NodeState::Down);
+    world.update(id, |spec| spec.task.force_update += 1);
+    pass(&mut world, 60);
+
+    set_all(&mut world, NodeState::Ready);
+    pass(&mut world, 4);
+    assert_eq!(running(&world, id), (2, 2));
+    pass(&mut world, 1);
+    assert_eq!(running(&world, id), (2, 0));
+}
+
+#[test]
 fn late_node_that_cannot_fetch_holds_up_no_other() {
     let (mut world, id) = started(2, UpdateOrder::StopFirst, &[(OFFLINE, "keep")]);
     let set_all = |world: &mut World, state| {

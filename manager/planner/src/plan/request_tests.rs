@@ -5,8 +5,8 @@ use super::update_tests::{running, service, set_image, status};
 use crate::fixture::{World, node_id};
 use wsw_api::gateway::requests::Counter;
 use wsw_api::id::ServiceId;
-use wsw_api::labels::{HTTP_ROUTE, UPDATE_HOLD, UPDATE_MAX_ERRORS, UPDATE_STAGES};
-use wsw_api::object::UpdateState;
+use wsw_api::labels::{HTTP_ROUTE, OFFLINE, UPDATE_HOLD, UPDATE_MAX_ERRORS, UPDATE_STAGES};
+use wsw_api::object::{NodeState, UpdateState};
 use wsw_api::spec::{FailureAction, UpdateConfig};
 use wsw_api::task::TaskState;
 
@@ -139,6 +139,29 @@ fn good_version_replaces_the_last_task_too_if_all_may_go_at_once() {
     site.update(|_, _| [0, 0]);
     assert_eq!(status(&site.world, site.id).state, UpdateState::Completed);
     assert_eq!(running(&site.world, site.id), (4, 0));
+}
+
+#[test]
+fn version_that_fails_the_requests_of_a_returning_node_goes_back_there() {
+    for (errors, tasks) in [(0, (4, 0)), (1_000, (2, 2))] {
+        let mut site = Site::new(&[(OFFLINE, "keep")]);
+        let (id, mut counter) = (site.id, Counter::default());
+        (0..60).for_each(|_| site.visit(&mut counter, [0, 0]));
+        site.world.node_status(2, NodeState::Down);
+        site.world.update(id, |spec| {
+            spec.update.get_or_insert_default().parallelism = 2;
+            spec.task.container.image = "new".into();
+        });
+        pass(&mut site.world, 60);
+        assert_eq!(status(&site.world, id).state, UpdateState::Completed);
+
+        site.world.node_status(2, NodeState::Ready);
+        for _ in 0..30 {
+            pass(&mut site.world, 1);
+            site.visit(&mut counter, [0, errors]);
+        }
+        assert_eq!(running(&site.world, id), tasks, "{}", site.message());
+    }
 }
 
 #[test]

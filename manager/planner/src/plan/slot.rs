@@ -172,7 +172,7 @@ fn overlapping(
     let serves = |task: &&&Arc<Task>| task.status.state == TaskState::Running;
     let old = extra.iter().find(serves)?;
     let has_taken_over = current.status.state == TaskState::Running && !has_to_leave;
-    if has_taken_over && !rollout.is_last_good(work, old) {
+    if has_taken_over && !rollout.is_on_trial(work, current) && !rollout.is_last_good(work, old) {
         return None;
     }
     if work.verdict_of(old) != Some(Verdict::Fine) {

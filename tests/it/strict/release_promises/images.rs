@@ -1,8 +1,9 @@
 //! Images are there before a task stops. Requires root.
 
 use crate::harness::gateway::{Kind, Site};
+use crate::harness::programs::programs;
 use crate::harness::project::Project;
-use crate::harness::{for_each_kind, guest, run, until_value};
+use crate::harness::{Root, for_each_kind, guest, require, run, until_value};
 use wsw_test_support::corrupt::Mutator;
 
 for_each_kind!(
@@ -10,6 +11,43 @@ for_each_kind!(
     missing_image_changes_nothing_and_prepare_deploys_nothing,
     prepare_fails_for_a_node_that_is_down_and_an_image_without_a_grant
 );
+
+#[test]
+fn service_gets_the_image_that_another_one_builds() {
+    require!(Root, programs());
+    let (site, project) = (Site::of(1, Kind::Container), Project::new(""));
+    project.write(
+        "Dockerfile",
+        "FROM eon01/infinite\nCOPY page /\nSTOPSIGNAL SIGKILL",
+    );
+    project.compose(
+        "services:
+  assets: {build: ., image: site, deploy: *fast}
+  worker: {image: site, deploy: *fast}
+  web: {image: eon01/infinite, stop_signal: SIGKILL, volumes: [{type: image, source: site, target: /www}], deploy: *fast}",
+    );
+    let read = |service: &str, file: &str| {
+        let task = site.running(service).into_keys().next().unwrap();
+        site.line(&format!("exec {task} cat {file}")).ok()
+    };
+
+    for (page, arguments) in [
+        ("one", ""),
+        ("two", ""),
+        ("granted", ""),
+        ("partial", "web worker"),
+    ] {
+        if page == "granted" {
+            site.line("stack grant app --host app.test").ok();
+        }
+        project.write("page", page);
+        run(&mut project.command(&site, &format!("--yes {arguments}"))).ok();
+        assert_eq!(
+            [read("app_web", "/www/page"), read("app_worker", "/page")],
+            [page; 2]
+        );
+    }
+}
 
 /// Writes the context of an image that runs for ever, and has a file that cannot be compressed.
 pub(super) fn write_context(project: &Project, kind: Kind, kibibytes: u64) {

@@ -3,7 +3,7 @@
 use super::super::sources::{grant, project};
 use crate::harness::gateway::{Kind, Site, store};
 use crate::harness::git::{GitServer, Repository};
-use crate::harness::{Prerequisite::Program, for_each_kind, require};
+use crate::harness::{Prerequisite::Program, for_each_kind, require, until_value};
 
 for_each_kind!(variable_is_a_release_that_can_be_rolled_back);
 
@@ -75,8 +75,10 @@ fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
     site.line("source env set -d app MONITOR=1h WORD=cancelled")
         .ok();
     site.wait_release("deploying");
+    site.line("source env set -d app WORD=newer").ok();
     site.line("stack rollback app").ok();
-    assert_eq!(site.line("source env ls app").ok(), "EARLY\nLATER\n");
+    assert_eq!(site.line("source env ls app").ok(), "EARLY\nLATER\nWORD\n");
+    until_value("the newer value", word, |it| it == "WORD=newer");
 
     site.line("source env set app WORD=again").ok();
     site.line("source env rm app WORD").ok();

@@ -3,13 +3,14 @@
 //! Invariant: a failure there pauses the update and takes only the failed slots back. The other nodes have passed
 //! with the new version, and keep it.
 
-use super::{Rollout, SlotTasks};
+use super::{Rollout, SlotTasks, running_since};
 use crate::Store;
 use crate::plan::restart::Cause;
 use crate::plan::work::Work;
 use crate::volumes::{anchor, node_name};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use wsw_api::gateway::requests::failure_in;
 use wsw_api::id::NodeId;
 use wsw_api::object::{Service, UpdateState};
 use wsw_api::service_labels::is_compose;
@@ -58,10 +59,30 @@ pub(crate) fn behind(view: &Store, service: &Service) -> Behind {
 }
 
 impl Rollout {
+    /// True while the new task of a node that has returned is monitored. Each such node keeps its own old task so long.
+    pub(in crate::plan) fn is_on_trial(&self, work: &mut Work<'_>, new: &Task) -> bool {
+        let status = work.service.update_status.as_ref();
+        let progress = status
+            .filter(|it| it.state == UpdateState::Updating)
+            .and_then(|it| it.progress);
+        let until = running_since(new).after(self.monitor());
+        let is_on_trial = progress.is_some_and(|it| it.is_late) && until > work.now;
+        if is_on_trial {
+            work.wake_at(until);
+        }
+        is_on_trial
+    }
+
     /// Returns the template to which a failed slot goes back, and what the status says of that.
     pub(super) fn way_back(&self, work: &Work<'_>) -> Option<(u64, String)> {
         let view = work.view;
-        let failed = self.failed.and_then(|id| view.task(&id));
+        let is_late = |task: &&Arc<Task>| task.is_runnable() && self.is_since_start(work, task);
+        let judged = || {
+            view.tasks_of_service(&work.service.id)
+                .filter(is_late)
+                .min_by_key(|it| it.meta.created_at)
+        };
+        let failed = self.failed.and_then(|id| view.task(&id)).or_else(judged);
         let replaced = failed.and_then(|it| view.task(&it.replaces?));
         let template = replaced
             .map(|it| it.template)
@@ -83,7 +104,8 @@ pub(super) fn turned_back(
     let Some(status) = work.service.update_status.as_ref() else {
         return (kept, returning);
     };
-    let started_at = status.started_at;
+    let (started_at, has_failed_requests) =
+        (status.started_at, failure_in(&status.message).is_some());
     for slot in slots {
         let tasks = slot
             .tasks
@@ -105,9 +127,8 @@ pub(super) fn turned_back(
         let has_exited =
             newest.status.state != TaskState::Complete && Cause::of(newest) == Cause::Task;
         // Requests do not say which task has failed them.
-        let is_suspect = newest.meta.created_at >= started_at
-            && newest.attempts == 0
-            && work.service.stage().is_some();
+        let is_suspect =
+            newest.meta.created_at >= started_at && newest.attempts == 0 && has_failed_requests;
         if was_late && (has_exited || newest.attempts > 0 || is_suspect) {
             kept.insert(slot.group);
             returning.insert(slot.group);

@@ -43,6 +43,15 @@ pub(super) fn stage(view: &Store, service: &Service, now: Time) -> Option<Stage>
     })
 }
 
+/// Returns the stage in which the requests of a node that has returned are judged: the last, which has no hold.
+pub(super) fn of_late_update(work: &Work<'_>) -> Option<Stage> {
+    tolerance(work.view, &work.service.spec).map(|_| Stage {
+        number: u32::MAX,
+        since: work.now,
+        held_since: None,
+    })
+}
+
 /// Returns the stage of the service's update with all its stages, unless it is the last one.
 pub(in crate::plan) fn early_stage(
     view: &Store,

@@ -50,13 +50,16 @@ impl Rollout {
             return;
         }
         let is_late = is_late && work.view.knows(Feature::FetchAhead);
-        let progress = self.progress_since(work, None);
+        let mut progress = self.progress_since(work, None);
+        if let Some(progress) = progress.as_mut().filter(|_| is_late) {
+            (progress.is_late, progress.stage) = (true, stages::of_late_update(work));
+        }
         let status = UpdateStatus {
             state: UpdateState::Updating,
             started_at: work.now,
             completed_at: None,
             message: self.message("update in progress"),
-            progress: progress.map(|it| UpdateProgress { is_late, ..it }),
+            progress,
         };
         put(work, status);
     }
