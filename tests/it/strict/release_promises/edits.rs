@@ -13,7 +13,7 @@ const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Edits in one swarm.
 const LENGTH: u64 = 100;
 /// Copies what a container has got to one page.
-const SERVER: &str = "[sh, -c, 'mkdir /www; (echo $$WORD; cat /run/secrets/* /fixed /own /dir/*) >/www/page; exec httpd -f -h /www']";
+const SERVER: &str = "[sh, -c, 'mkdir /www; (echo $$WORD; cat /run/secrets/* /fixed /var/own /dir/*) >/www/page; exec httpd -f -h /www']";
 
 /// Each number is the version of one thing that a service gets.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -79,7 +79,7 @@ fn write(project: &Project, kind: Kind, services: &Services, fails: bool) {
         text += &format!(
             "  {name}:
     {{{program}, environment: [WORD={variable}], secrets: [{name}],
-    volumes: ['./{name}/fixed:/fixed:ro', './{name}/own:/own', './{name}/dir:/dir'], deploy: *fast,
+    volumes: ['./{name}/fixed:/fixed:ro', './{name}/own:/var/own', './{name}/dir:/dir'], deploy: *fast,
     labels: {{wsw.http.route: {name}{host}.test, wsw.http.tls: 'off', wsw.http.auth: {name}-users}}}}\n"
         );
         secrets +=
@@ -112,7 +112,7 @@ fn page(site: &Site, kind: Kind, name: &str, service: &Service) -> String {
     let task = site.running(&format!("app_{name}")).into_keys().next();
     let task = site.json(&format!("/tasks/{}", task.unwrap()));
     let variable = task["Spec"]["ContainerSpec"]["Env"][0].as_str().unwrap();
-    let files = ["fixed", "own", "dir/a", "dir/b", "dir/y", "dir/z"];
+    let files = ["fixed", "var/own", "dir/a", "dir/b", "dir/y", "dir/z"];
     let files = files.map(|file| visitor.get(&url(&format!("file/{file}"))));
     let found = files.into_iter().filter(|it| it.status == 200);
     let found: String = found.map(|it| it.body).collect();

@@ -28,7 +28,8 @@ fn service_gets_the_image_that_another_one_builds() {
     );
     let read = |service: &str, file: &str| {
         let task = site.running(service).into_keys().next().unwrap();
-        site.line(&format!("exec {task} cat {file}")).ok()
+        site.line(&format!("exec {service}.1.{task} cat {file}"))
+            .ok()
     };
 
     for (page, arguments) in [
