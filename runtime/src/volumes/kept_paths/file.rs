@@ -156,16 +156,21 @@ impl File {
             return true;
         }
 
+        // A small store differs little from its seed, and whether somebody has read it is forgotten with the daemon.
+        let has_seed = || self.seed.is_some_and(|it| it == now.sample(name, other));
+        let is_unseen_checkout = || change.is_none() && is_replaced && now.is_checked_out(other);
+        let may_be_reset = is_data && !since.by_tasks && change != Some(&Change::Edited);
+        if may_be_reset && other.bytes > 0 && (has_seed() || is_unseen_checkout()) {
+            return true;
+        }
+
         // No task can replace a file that is mounted by itself.
         let is_foreign = match is_replaced {
             true => name.is_empty() || (is_data && !since.by_tasks),
-            false => is_data && !since.by_tasks && change != Some(&Change::Edited),
+            false => may_be_reset,
         };
         // A task that has worked its queue off leaves what it has found.
-        let is_seed = || {
-            (self.sample.is_binary || other.bytes > TRIFLE_BYTES)
-                && self.seed.is_some_and(|it| it == now.sample(name, other))
-        };
+        let is_seed = || (self.sample.is_binary || other.bytes > TRIFLE_BYTES) && has_seed();
         // An empty file is a person's wish to begin anew.
         let is_suspect = (is_foreign && other.bytes > 0)
             || (is_replaced && now.is_checked_out(other))

@@ -231,6 +231,23 @@ fn a_stopped_database_may_be_edited_and_lose_its_companions() {
 }
 
 #[test]
+fn a_small_store_that_is_its_seed_again_waits_whatever_the_daemon_has_seen() {
+    for script in [
+        "cp origin/db/app.db shop/db/app.db",
+        "cat shop/db/app.db; cp origin/db/app.db shop/db/app.db",
+        "git -C shop checkout -q db",
+    ] {
+        let mut shop = Shop::running("db");
+        shop.run("echo row >>shop/db/app.db");
+        shop.stop();
+        shop.run(script);
+        shop.restart_daemon();
+        shop.kept.watch_closed();
+        assert!(shop.waits(), "{script}");
+    }
+}
+
+#[test]
 fn a_stopped_database_is_not_overwritten_or_deleted() {
     for script in [
         "cp seed shop/db/rows",
