@@ -4,6 +4,7 @@ use http::Method;
 use wsw_engine_types::release::{
     Reach, ReleaseRequest, ReleaseState, ReleaseSummary, ServiceState,
 };
+use wsw_engine_types::source::{SourceState, SourceSummary};
 
 use super::{plan, release};
 use crate::{
@@ -128,6 +129,8 @@ async fn history(session: Session, matches: Matches) -> Result<(), Error> {
 
 async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
     let stack = &matches.args[0];
+    // A source that begins its release between both requests is seen in one of them.
+    let source = check_source(&session, stack).await;
     let all = releases(&session, stack).await?;
     let number = match (matches.args.get(1), all.last()) {
         (Some(given), _) => values::parse_decimal(given)
@@ -135,11 +138,14 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
         (None, Some(last)) if last.state == ReleaseState::Deploying => {
             return cancel(&session, stack, last.number, &matches).await;
         }
-        (None, _) => previous(&all).ok_or_else(|| {
-            Error::Plain(format!(
-                "stack {stack} has no earlier release that completed"
-            ))
-        })?,
+        (None, _) => {
+            source?;
+            previous(&all).ok_or_else(|| {
+                Error::Plain(format!(
+                    "stack {stack} has no earlier release that completed"
+                ))
+            })?
+        }
     };
     if let Some(target) = all.iter().find(|it| it.number == number) {
         output::line(&format!("Going back to {}", describe(target)))?;
@@ -166,6 +172,22 @@ async fn rollback(session: Session, matches: Matches) -> Result<(), Error> {
         false => release::Review::Rollback,
     };
     release::run(&session, stack, restored, &matches, review).await
+}
+
+/// Refuses to choose the previous release while the stack's source is about to make another one. That is probably
+/// the change which the user wants to take back, and it would undo the rollback.
+async fn check_source(session: &Session, stack: &str) -> Result<(), Error> {
+    let path = format!("/wsw/stacks/{}/source", escape(stack));
+    let source: SourceSummary = match session.client.get(&path, &[]).await {
+        Err(error) if error.is_not_found() => return Ok(()),
+        source => source?,
+    };
+    match source.state {
+        SourceState::Waiting | SourceState::Building => Err(Error::Plain(format!(
+            "the source of {stack} is about to deploy a change; wait until its release has begun, or run wsw source pause {stack} first"
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// Names a release with its age, author and commit.

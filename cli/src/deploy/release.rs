@@ -361,5 +361,5 @@ pub(super) fn failure(stack: &str, release: &ReleaseSummary, logs: &[String]) ->
 }
 
 pub(super) fn job_stays(job: &str) -> String {
-    format!("The job {job} has run. A rollback does not undo what it did to data.")
+    format!("The job {job} may have changed data. A rollback does not undo that.")
 }

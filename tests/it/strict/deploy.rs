@@ -307,7 +307,7 @@ fn jobs_run_in_order_and_once(kind: Kind) {
     let runs = ids();
     let back = node.line("stack rollback app");
     assert!(
-        back.code == 0 && back.err.contains("The job migrate has run"),
+        back.code == 0 && back.err.contains("The job migrate may have changed data"),
         "{back}"
     );
     assert!(

@@ -165,6 +165,9 @@ fn rollback_warns_only_of_jobs_that_have_run(kind: Kind) {
     }
 
     let warnings = node.line("stack rollback --dry-run app").err;
-    assert!(warnings.contains("The job migrate has run"), "{warnings}");
+    assert!(
+        warnings.contains("The job migrate may have changed data"),
+        "{warnings}"
+    );
     assert!(!warnings.contains("yearly"), "{warnings}");
 }

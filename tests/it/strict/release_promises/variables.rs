@@ -3,7 +3,7 @@
 use super::super::sources::{grant, project};
 use crate::harness::gateway::{Kind, Site, store};
 use crate::harness::git::{GitServer, Repository};
-use crate::harness::{Prerequisite::Program, for_each_kind, require, until_value};
+use crate::harness::{Prerequisite::Program, Run, for_each_kind, require, until_value};
 
 for_each_kind!(variable_is_a_release_that_can_be_rolled_back);
 
@@ -70,7 +70,7 @@ fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
         "*fast",
         "{update_config: {monitor: '${MONITOR:-200ms}'}, rollback_config: {monitor: 200ms}}",
     );
-    repository.commit(&[("deploy/compose.yaml", &patient)]);
+    let last = repository.commit(&[("deploy/compose.yaml", &patient)]);
     site.line("source sync app").ok();
     site.line("source env set -d app MONITOR=1h WORD=cancelled")
         .ok();
@@ -79,6 +79,14 @@ fn variable_is_a_release_that_can_be_rolled_back(kind: Kind) {
     site.line("stack rollback app").ok();
     assert_eq!(site.line("source env ls app").ok(), "EARLY\nLATER\nWORD\n");
     until_value("the newer value", word, |it| it == "WORD=newer");
+
+    // It cancels the variable's release, or is refused before that has begun.
+    site.wait_source(&last, "current");
+    site.line("source env set -d app MONITOR=1h WORD=typo").ok();
+    let cancel = || site.line("stack rollback app");
+    let is_taken = |it: &Run| !it.err.contains("about to deploy");
+    let said = until_value("the rollback", cancel, is_taken).ok();
+    assert!(said.contains("cancelled by a user"), "{said}");
 
     site.line("source env set app WORD=again").ok();
     site.line("source env rm app WORD").ok();
