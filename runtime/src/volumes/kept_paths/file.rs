@@ -160,7 +160,9 @@ impl File {
         let has_seed = || self.seed.is_some_and(|it| it == now.sample(name, other));
         let is_unseen_checkout = || change.is_none() && is_replaced && now.is_checked_out(other);
         let may_be_reset = is_data && !since.by_tasks && change != Some(&Change::Edited);
-        if may_be_reset && other.bytes > 0 && (has_seed() || is_unseen_checkout()) {
+        // A file that is mounted by itself mostly has settings, and Git takes edits of those back.
+        let is_setting = name.is_empty() && is_replaced;
+        if may_be_reset && !is_setting && other.bytes > 0 && (has_seed() || is_unseen_checkout()) {
             return true;
         }
 
