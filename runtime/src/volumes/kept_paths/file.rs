@@ -55,14 +55,29 @@ pub(super) struct File {
     pub words: BTreeSet<u32>,
 }
 
+/// What tasks have had of a path since a look.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TasksHad {
+    Nothing,
+    ThePath,
+    /// The file or directory that another one has replaced.
+    ItsPredecessor,
+}
+
 /// What is known of the time since a look.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Since<'a> {
-    /// Tasks have had the path.
-    pub by_tasks: bool,
+    pub tasks_had: TasksHad,
     pub changes: &'a BTreeMap<String, Change>,
     /// When a person has written the project's Compose file, if that was after the last task's start.
     pub project_changed: Option<SystemTime>,
+}
+
+impl Since<'_> {
+    /// True if tasks may have made a change.
+    fn by_tasks(&self) -> bool {
+        self.tasks_had == TasksHad::ThePath
+    }
 }
 
 pub(super) fn is_companion(name: &str) -> bool {
@@ -122,12 +137,12 @@ impl File {
         let is_older = other.modified < self.stamp.modified && changed > Some(self.stamp.modified);
         if self.is_replaced_by(other) {
             // Tasks replace files by copies too, and some do so just as the project is copied.
-            let is_unusual = self.is_changed_in_place() || !since.by_tasks;
+            let is_unusual = self.is_changed_in_place() || !since.by_tasks();
             return self.is_exchanged_database(now, name, other)
                 || (other.is_copy() && (is_unusual || is_older))
                 || (is_unusual && is_at_once(born, since.project_changed));
         }
-        match since.by_tasks {
+        match since.by_tasks() {
             true => is_older && self.sample.is_binary,
             false => is_older || is_at_once(changed, since.project_changed),
         }
@@ -147,7 +162,7 @@ impl File {
         let change = since
             .changes
             .get(name)
-            .filter(|_| is_data && !since.by_tasks);
+            .filter(|_| is_data && !since.by_tasks());
         let is_extended = || now.sample(name, &self.stamp) == self.sample;
         if change == Some(&Change::Unread)
             && other.bytes > 0
@@ -159,16 +174,16 @@ impl File {
         // A small store differs little from its seed, and whether somebody has read it is forgotten with the daemon.
         let has_seed = || self.seed.is_some_and(|it| it == now.sample(name, other));
         let is_unseen_checkout = || change.is_none() && is_replaced && now.is_checked_out(other);
-        let may_be_reset = is_data && !since.by_tasks && change != Some(&Change::Edited);
-        // A file that is mounted by itself mostly has settings, and Git takes edits of those back.
-        let is_setting = name.is_empty() && is_replaced;
-        if may_be_reset && !is_setting && other.bytes > 0 && (has_seed() || is_unseen_checkout()) {
+        let may_be_reset = is_data && !since.by_tasks() && change != Some(&Change::Edited);
+        // People edit settings beside a task, and let Git take the edit back.
+        let is_undone = name.is_empty() && since.tasks_had == TasksHad::ItsPredecessor;
+        if may_be_reset && !is_undone && other.bytes > 0 && (has_seed() || is_unseen_checkout()) {
             return true;
         }
 
         // No task can replace a file that is mounted by itself.
         let is_foreign = match is_replaced {
-            true => name.is_empty() || (is_data && !since.by_tasks),
+            true => name.is_empty() || (is_data && !since.by_tasks()),
             false => may_be_reset,
         };
         // A task that has worked its queue off leaves what it has found.

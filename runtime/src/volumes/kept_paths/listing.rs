@@ -2,7 +2,7 @@
 
 use super::edits::Change;
 use super::file::{
-    File, Habit, KNOWN_WORDS, Origin, Since, TRIFLE_BYTES, is_at_once, is_companion,
+    File, Habit, KNOWN_WORDS, Origin, Since, TRIFLE_BYTES, TasksHad, is_at_once, is_companion,
 };
 use super::holders::is_held;
 use super::tree::{Stamp, Tree};
@@ -192,7 +192,7 @@ impl Listing {
 
     /// Returns the listing with a file that was overwritten unread while no task had the path.
     pub fn with_unread(&self, now: &Tree, changes: &BTreeMap<String, Change>) -> Option<Self> {
-        let name = self.overwritten(now, false, changes)?;
+        let name = self.overwritten(now, TasksHad::Nothing, changes)?;
         self.with_lost(name)
             .filter(|it| changes.get(name) == Some(&Change::Unread) && it != self)
     }
@@ -254,19 +254,18 @@ impl Listing {
         missing.or((self.is_cut && !self.is_written()).then_some(""))
     }
 
-    /// Returns a file that somebody else has overwritten, as `git reset --hard` and `rsync` do. `by_tasks` says that
-    /// tasks may have changed the path since this listing.
+    /// Returns a file that somebody else has overwritten, as `git reset --hard` and `rsync` do.
     pub fn overwritten(
         &self,
         now: &Tree,
-        by_tasks: bool,
+        tasks_had: TasksHad,
         changes: &BTreeMap<String, Change>,
     ) -> Option<&str> {
         let mut changed =
             (self.files.iter()).filter(|(name, file)| now.stamp(name) != Some(file.stamp));
         let found = changed.find(|(name, file)| {
             let since = Since {
-                by_tasks,
+                tasks_had,
                 changes,
                 project_changed: self.project_changed_since(now),
             };

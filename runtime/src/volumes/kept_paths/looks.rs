@@ -207,6 +207,7 @@ impl KeptPaths {
             let is_open = old.is_open && !seen.is_quiet;
             return Some(Kept {
                 is_open,
+                is_replaced_in_use: old.is_replaced_in_use || old.is_open,
                 ..old.clone()
             });
         }
@@ -228,6 +229,7 @@ impl KeptPaths {
         Some(Kept {
             listing,
             is_open: stays_open,
+            is_replaced_in_use: false,
             ..old.clone()
         })
     }

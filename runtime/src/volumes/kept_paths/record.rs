@@ -1,6 +1,7 @@
 //! What a node knows of one path, and why it lacks the files of its tasks. All calls block.
 
 use super::edits::Change;
+use super::file::TasksHad;
 use super::listing::{Listing, has_only_placeholders, is_seed};
 use super::tree::{COMPOSE_FILES, Identity, Tree, identity, is_same};
 use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
@@ -48,6 +49,9 @@ pub(super) struct Kept {
     /// Tasks may have written to it since it was listed.
     #[serde(default)]
     pub is_open: bool,
+    /// A task had it when something else took its place.
+    #[serde(default)]
+    pub is_replaced_in_use: bool,
 }
 
 /// Returns the directory that makes the tasks of a path wait for a restore. That of a single file is beside it.
@@ -106,6 +110,7 @@ impl Kept {
             parent: path.parent().and_then(identity),
             listing,
             is_open: false,
+            is_replaced_in_use: false,
             real,
         }
     }
@@ -162,14 +167,18 @@ impl Kept {
             };
         }
 
-        let by_tasks = (self.is_open || now.is_shared()) && !is_new;
-        match self.listing.overwritten(now, by_tasks, &seen.changes) {
+        let tasks_had = match is_new {
+            true if self.is_open || self.is_replaced_in_use => TasksHad::ItsPredecessor,
+            false if self.is_open || now.is_shared() => TasksHad::ThePath,
+            _ => TasksHad::Nothing,
+        };
+        match self.listing.overwritten(now, tasks_had, &seen.changes) {
             Some("") => Some("another file has overwritten it".to_owned()),
             Some(name) => Some(format!("another file has overwritten {name}")),
             None if is_new && may_lack_writes && self.path.is_dir() && is_seed(now) => {
                 Some(unseen())
             }
-            None => (self.listing.cleaned(now, by_tasks))
+            None => (self.listing.cleaned(now, tasks_had == TasksHad::ThePath))
                 .map(|name| format!("data was deleted from it, such as {name}")),
         }
     }

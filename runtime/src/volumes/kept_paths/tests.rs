@@ -232,18 +232,20 @@ fn a_stopped_database_may_be_edited_and_lose_its_companions() {
 
 #[test]
 fn a_small_store_that_is_its_seed_again_waits_whatever_the_daemon_has_seen() {
-    for script in [
-        "cp origin/db/app.db shop/db/app.db",
-        "cat shop/db/app.db; cp origin/db/app.db shop/db/app.db",
-        "git -C shop checkout -q db",
-    ] {
-        let mut shop = Shop::running("db");
-        shop.run("echo row >>shop/db/app.db");
-        shop.stop();
-        shop.run(script);
-        shop.restart_daemon();
-        shop.kept.watch_closed();
-        assert!(shop.waits(), "{script}");
+    for (mounted, file) in &DATA[1..] {
+        for script in [
+            format!("cp origin/{file} shop/{file}"),
+            format!("cat shop/{file}; cp origin/{file} shop/{file}"),
+            format!("git -C shop checkout -q {file}"),
+        ] {
+            let mut shop = Shop::running(mounted);
+            shop.run(&format!("echo row >>shop/{file}"));
+            shop.stop();
+            shop.run(&script);
+            shop.restart_daemon();
+            shop.kept.watch_closed();
+            assert!(shop.waits(), "{script}");
+        }
     }
 }
 
