@@ -43,6 +43,7 @@ mod recorder;
 mod registry;
 mod release;
 mod remains;
+pub mod repository;
 pub mod root_authority;
 pub mod servers;
 pub mod shop;
