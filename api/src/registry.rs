@@ -34,6 +34,8 @@ struct Decoded {
     json: String,
     server: Option<String>,
     repositories: Option<Vec<String>>,
+    /// It has no user and no token, as from a client that is not logged in.
+    is_anonymous: bool,
 }
 
 impl Decoded {
@@ -114,6 +116,13 @@ impl RegistryAuth {
         Ok(Bound::new(own.json, places))
     }
 
+    /// True if it has credentials, and they are sent for this image.
+    pub fn is_for(&self, image: &str) -> bool {
+        let destination = Destination::of_image(image);
+        self.decode().is_ok_and(|it| !it.is_anonymous)
+            && (self.login()).is_ok_and(|it| it.reveal_to(&destination).is_some())
+    }
+
     /// Clients use both alphabets of base64, and any case in names.
     fn decode(&self) -> Result<Decoded, &'static str> {
         let text = self.0.trim().trim_end_matches('=');
@@ -129,7 +138,13 @@ impl RegistryAuth {
             .filter(|(name, _)| name.eq_ignore_ascii_case(SERVER))
             .filter_map(|(_, value)| serde_json::from_str::<String>(value.get()).ok())
             .find(|server| !server.is_empty());
+        let is_anonymous = members.iter().all(|(name, value)| {
+            name.eq_ignore_ascii_case(SERVER)
+                || name == REPOSITORIES
+                || ["\"\"", "null"].contains(&value.get())
+        });
         Ok(Decoded {
+            is_anonymous,
             json,
             server,
             repositories,

@@ -26,6 +26,7 @@ words! {
         Unchanged = "unchanged",
         Up = "up",
         Done = "done",
+        Scheduled = "scheduled",
         Removed = "removed",
         Restored = "restored",
     }
@@ -107,6 +108,8 @@ whole! {
         remark: String = "Remark",
         // The last release before it that has completed, or 0.
         previous: u64 = "Previous",
+        // It has completed, and has the same services and variables as that one.
+        repeats_previous: bool = "RepeatsPrevious",
     }
     /// `Job` is true for a job that the release has run.
     ServiceProgress {

@@ -209,10 +209,13 @@ fn previous(all: &[ReleaseSummary]) -> Option<u64> {
         .filter(|it| matches!(it.state, ReleaseState::Complete | ReleaseState::Paused));
     let current = effective.next()?;
     // A second rollback goes further back, and undoes neither the first nor an earlier one.
-    let restored = |it: &&ReleaseSummary| all.iter().find(|other| other.number == it.restores);
-    let origins = std::iter::successors(Some(current), restored).take(all.len());
-    let origin = origins.map(|it| it.restores).filter(|it| *it > 0).last();
-    let origin = origin.filter(|_| current.state == ReleaseState::Complete);
+    let model = |it: &ReleaseSummary| match it.restores {
+        0 => it.repeats_previous.then_some(it.previous),
+        restored => Some(restored),
+    };
+    let earlier = |number: &u64| model(all.iter().find(|it| it.number == *number)?);
+    let origins = std::iter::successors(model(current), earlier).take(all.len());
+    let origin = (origins.last()).filter(|_| current.state == ReleaseState::Complete);
     let is_earlier = |it: &&ReleaseSummary| {
         it.state == ReleaseState::Complete
             && it.reach != Some(Reach::TurnedBack)

@@ -292,6 +292,7 @@ fn progress(stack: &str, release: &ReleaseSummary) -> Vec<Line> {
                 it.state,
                 ServiceState::Up
                     | ServiceState::Done
+                    | ServiceState::Scheduled
                     | ServiceState::Removed
                     | ServiceState::Restored
             )

@@ -5,4 +5,5 @@ mod edits;
 mod files;
 mod images;
 mod late_nodes;
+mod rollbacks;
 mod variables;

@@ -50,6 +50,9 @@ pub(super) fn handle(
         SourceWrite::Remove => return Ok(set(stack, None)),
         SourceWrite::Update(settings) => {
             check(view, stack, settings)?;
+            if settings.address == source.settings.address {
+                check_not_rolled_back(view, &source)?;
+            }
             end(
                 view,
                 &mut source,
@@ -73,6 +76,7 @@ pub(super) fn handle(
         }
         SourceWrite::SetVariables(changes) => {
             view.require(Feature::SourceVariables)?;
+            check_not_rolled_back(view, &source)?;
             set_variables(&mut source, changes)?;
             end(
                 view,
@@ -117,6 +121,26 @@ pub(super) fn handle(
     }
     source.version += 1;
     Ok(set(stack, Some(source)))
+}
+
+/// Refuses a change that would deploy the very commit again which a user has rolled back or cancelled.
+fn check_not_rolled_back(view: &Store, source: &Source) -> Result<()> {
+    let stack = &source.stack;
+    let Some((attempt, running)) = source.attempt.as_ref().zip(view.running_release(stack)) else {
+        return Ok(());
+    };
+    let is_restored =
+        running.head.restores.is_some() && running.head.number >= attempt.first_release;
+    let is_cancelled = (view.release_of(source))
+        .is_some_and(|it| it.head.state == State::RolledBack && !it.head.has_failed());
+    let is_running =
+        !running.head.commit.is_empty() && attempt.commit.starts_with(&running.head.commit);
+    if source.is_paused || is_running || !(is_restored || is_cancelled) {
+        return Ok(());
+    }
+    Err(Error::conflict(format!(
+        "stack {stack} was rolled back, and this would deploy its current commit again; push a commit that mends it first, or run wsw source pause {stack}, make the change, and resume the source when the commit may run"
+    )))
 }
 
 fn set_variables(

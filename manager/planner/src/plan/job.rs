@@ -41,20 +41,17 @@ pub(super) fn is_skipped(service: &Service) -> bool {
     job.iteration > 0 && job.last_execution == Time::default()
 }
 
-/// Removes the tasks of a global service that is stopped, or of a job whose iteration is skipped. Those
-/// of a job that have terminated stay, for their logs.
+/// Stops the tasks of a global service that is stopped, or of a job whose iteration is skipped. Those
+/// of a job stay on record, for their logs.
 pub(super) fn stop_all(work: &mut Work<'_>) {
     let is_job = work.job.is_some();
-    let stays = |task: &Task| {
-        is_job && !task.status.state.is_live() && task.desired != DesiredState::Remove
-    };
-    let tasks = work
-        .view
-        .tasks_of_service(&work.service.id)
-        .filter(|task| !stays(task));
-    for (group, task) in (0..).zip(tasks) {
+    for (group, task) in (0..).zip(work.view.tasks_of_service(&work.service.id)) {
         work.group = group;
-        work.desire(task, DesiredState::Remove);
+        if !is_job || task.desired == DesiredState::Remove {
+            work.desire(task, DesiredState::Remove);
+        } else if task.status.state.is_live() {
+            work.desire(task, DesiredState::Shutdown);
+        }
     }
     Rollout::begin(work, &[]).conclude(work);
 }

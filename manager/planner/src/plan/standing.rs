@@ -53,10 +53,7 @@ pub(crate) fn standing(view: &Store, service: &Service, written: Time) -> Standi
         None => is_current(view, service, task),
     };
     let state = service.update_status.as_ref().map(|status| status.state);
-    let is_paused = matches!(
-        state,
-        Some(UpdateState::Paused | UpdateState::RollbackPaused)
-    );
+    let is_paused = is_paused(service);
     // Only some slots have gone back, and the release shows that by its reach.
     let is_turned_back = is_paused && service.way_back().is_some();
     let mut failed = failures(view, service, written).filter(|task| is_new(task));
@@ -189,6 +186,27 @@ pub(crate) fn has_stopped(view: &Store, service: &Service) -> bool {
             && (task.status.state != TaskState::Complete || was_judged(task))
             && (!spec.mode.is_global() || can_return(task))
     })
+}
+
+/// True if a paused update or rollback has left tasks of another version than that of the service.
+pub fn is_half_updated(view: &Store, service: &Service) -> bool {
+    let is_left = |task: &Arc<Task>| {
+        task.is_runnable()
+            && !is_current(view, service, task)
+            && !waits_for_its_node(view, service, task)
+    };
+    is_paused(service)
+        && service.way_back().is_none()
+        && !service.spec.mode.is_job()
+        && view.tasks_of_service(&service.id).any(is_left)
+}
+
+fn is_paused(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(
+        state,
+        Some(UpdateState::Paused | UpdateState::RollbackPaused)
+    )
 }
 
 /// Time for which a new task has to run.

@@ -38,6 +38,21 @@ pub fn departures(view: &Store, release: &StoredRelease) -> Vec<(String, Departu
         .collect()
 }
 
+/// True if a release has the same services and variables as an earlier one, like that of a reverted commit.
+pub fn is_repeated(earlier: &StoredRelease, later: &StoredRelease) -> bool {
+    fn specs(release: &StoredRelease) -> impl Iterator<Item = &ServiceSpec> {
+        release.parts.values().filter_map(|it| it.spec.as_deref())
+    }
+    let is_same = |(old, new): (&ServiceSpec, &ServiceSpec)| {
+        let mut old = old.clone();
+        old.task.force_update = new.task.force_update;
+        old.annotations.name == new.annotations.name && difference(&old, new).is_empty()
+    };
+    earlier.head.variables == later.head.variables
+        && specs(earlier).count() == specs(later).count()
+        && specs(earlier).zip(specs(later)).all(is_same)
+}
+
 fn compare(wanted: &ServiceSpec, current: &ServiceSpec) -> Option<Departure> {
     if wanted == current {
         return None;

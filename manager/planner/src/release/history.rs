@@ -39,6 +39,6 @@ pub(super) fn trim(view: &Store, stack: &str, now: Time, due: &mut Due) {
     }
     gone.extend(begun);
     if !gone.is_empty() {
-        due.actions.push(Action::Forget(removal(view, &gone)));
+        due.actions.push(Action::Commit(removal(view, &gone)));
     }
 }

@@ -17,7 +17,9 @@ mod fetch;
 mod fetch_tests;
 mod files;
 mod history;
+mod logins;
 mod preview;
+mod progress;
 mod reach;
 mod replace;
 #[cfg(test)]
@@ -26,12 +28,15 @@ mod replace_tests;
 mod tests;
 mod writes;
 
+pub use crate::plan::standing::is_half_updated;
 pub(crate) use agenda::Stacks;
 pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_servers};
-pub use departures::{Departure, departures};
+pub use departures::{Departure, departures, is_repeated};
 pub use difference::{difference, pauses};
 pub use files::gains_files;
+pub use logins::{renewed_login, restored_login};
 pub use preview::{begin, next_number, review, successions, try_out};
+pub use progress::{handovers, has_run_job, progress};
 pub use reach::{Reach, reach};
 pub use replace::{is_another, mark_replaced, swaps, swaps_back, try_swaps};
 pub(crate) use writes::{Action, carry_out};
@@ -225,6 +230,8 @@ fn dependencies<'a>(
 
 fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     let StoredRelease { head, parts } = release;
+    let logins = (parts.values()).filter_map(|part| renewed_login(view, &head.stack, part));
+    (due.actions).extend(logins.map(|login| Action::Commit(vec![login])));
     if let Some(steps) = replace::make_way(view, release) {
         return due.actions.extend(steps);
     }
@@ -376,86 +383,4 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         None => due.end(head, State::RolledBack, Some(cause), now),
         Some(why) => due.end(head, State::Paused, Some(writes::stuck(cause, &why)), now),
     }
-}
-
-/// Says what the services of a release wait for that take over the data of others.
-pub fn handovers(
-    view: &Store,
-    StoredRelease { head, parts }: &StoredRelease,
-) -> BTreeMap<String, String> {
-    let parts = parts.values().filter(|_| head.state.is_in_progress());
-    let handover = Handover::new(view, parts, head.state == State::RollingBack);
-    let waits = handover.waits();
-    let text = |(taker, giver, data): (&str, &Part, _)| {
-        (taker.to_owned(), format!("{} still has {data}", giver.name))
-    };
-    waits.map(text).collect()
-}
-
-/// Progress of one service of a release, for people: a state, and what it waits for.
-pub fn progress(view: &Store, head: &Release, part: &Part) -> (&'static str, String) {
-    let service = view.service_in(&head.stack, &part.name);
-    let is_first_step = || {
-        view.release(&head.stack, head.number)
-            .is_some_and(fetch::is_untouched)
-    };
-    if let Some(fetching) = head.fetching.get(&part.name).filter(|_| is_first_step()) {
-        return ("fetching", fetching.to_string());
-    }
-    let (at, done) = match part.step {
-        Step::Unchanged => return ("unchanged", String::new()),
-        Step::Waiting if head.state == State::Deploying => return ("waiting", String::new()),
-        Step::Cleared if head.state.is_in_progress() => {
-            return ("waiting", "it is replaced".to_owned());
-        }
-        Step::Cleared => return ("removed", String::new()),
-        Step::Waiting if head.state == State::Staged => return ("ready", String::new()),
-        Step::Waiting => return ("not changed", String::new()),
-        Step::Applied(_) if part.spec.is_none() => return ("removed", String::new()),
-        Step::Reverted(_) if part.before.is_none() => return ("removed", String::new()),
-        Step::Applied(at) if part.spec.as_ref().is_some_and(|it| it.mode.is_job()) => (at, "done"),
-        Step::Applied(at) => (at, "up"),
-        Step::Reverted(at) => (at, "restored"),
-    };
-    let is_last = (view.last_release(&head.stack)).is_some_and(|it| it.head.number == head.number);
-    let status = service.and_then(|it| it.update_status.as_ref());
-    let own =
-        status.filter(|it| is_last && it.started_at >= at && it.state == UpdateState::Completed);
-    let requests = own
-        .and_then(|it| it.message.split_once("; "))
-        .unwrap_or_default()
-        .1;
-    let pending = || reach::pending_on(view, service.filter(|_| is_last && done == "up")?);
-    // A release that is paused has not seen all of its services come up.
-    let is_open = head.state.is_in_progress() || (is_last && head.state == State::Paused);
-    match service
-        .filter(|_| is_open)
-        .map(|service| standing(view, service, at))
-    {
-        Some(Standing::Waits { why, .. }) if done == "restored" => ("restoring", why),
-        Some(Standing::Waits { why, .. }) => ("starting", why),
-        Some(Standing::Failed(_, why)) => ("failed", why),
-        Some(Standing::Up(_)) | None => match pending() {
-            Some(nodes) => ("pending", nodes),
-            None => (done, requests.to_owned()),
-        },
-    }
-}
-
-/// True if a service is a job that has run in the version of this release.
-pub fn has_run_job(view: &Store, head: &Release, part: &Part) -> bool {
-    let Some(spec) = part.spec.as_ref().filter(|spec| spec.mode.is_job()) else {
-        return false;
-    };
-    let is_written = matches!(part.step, Step::Applied(_) | Step::Reverted(_));
-    if Automation::of_stored(&spec.annotations.labels)
-        .schedule
-        .is_none()
-    {
-        return is_written && head.restores.is_none();
-    }
-
-    let service = view.service_in(&head.stack, &part.name);
-    let mut runs = service.iter().flat_map(|it| view.tasks_of_service(&it.id));
-    is_written && runs.any(|task| task.meta.created_at >= head.created_at)
 }

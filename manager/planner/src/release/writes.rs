@@ -27,7 +27,8 @@ pub(crate) enum Action {
     Clear(Arc<Release>, Arc<Part>),
     Swap(Arc<Release>, Vec<NetworkSwap>),
     Put(Box<Release>),
-    Forget(Vec<Change>),
+    /// Changes that nothing can refuse.
+    Commit(Vec<Change>),
 }
 
 /// Returns the changes of a step. One that is refused ends the release, or its rollback.
@@ -38,7 +39,7 @@ pub(crate) fn carry_out(view: &Store, action: Action, now: Time, mint: &mut Mint
     };
     let (head, part, step) = match action {
         Action::Put(head) => return unguarded(vec![put(*head)]),
-        Action::Forget(changes) => return unguarded(changes),
+        Action::Commit(changes) => return unguarded(changes),
         Action::Swap(head, swaps) => {
             let swapped = super::replace::swap(view, &swaps, now);
             return unguarded(swapped.unwrap_or_else(|error| {

@@ -377,19 +377,28 @@ impl Store {
     /// because whoever changes the image need not be the one who has given the login.
     pub fn registry_auth(&self, service: &ServiceId) -> Option<ServiceAuth> {
         let (stored, service) = (self.auths.get(service)?, self.service(service)?);
-        let stack = self.guarded(wsw_api::access::stack_of(&service.spec.annotations.labels));
         let bound = |auth: &Option<RegistryAuth>, container: &ContainerSpec| {
-            let auth = auth.clone()?.or_for_image(&container.image);
-            Some(match stack {
-                Some(_) => auth.or_for_repositories(&wsw_api::host_labels::images(container)),
-                None => auth,
-            })
+            Some(self.bound_login(service, auth.clone()?, container))
         };
         let previous = service.previous_spec.as_ref().unwrap_or(&service.spec);
         Some(ServiceAuth {
             current: bound(&stored.current, &service.spec.task.container),
             previous: bound(&stored.previous, &previous.task.container),
         })
+    }
+
+    /// Binds a login of a service to the images of one of its versions.
+    pub(crate) fn bound_login(
+        &self,
+        service: &Service,
+        auth: RegistryAuth,
+        container: &ContainerSpec,
+    ) -> RegistryAuth {
+        let auth = auth.or_for_image(&container.image);
+        match self.guarded(wsw_api::access::stack_of(&service.spec.annotations.labels)) {
+            Some(_) => auth.or_for_repositories(&wsw_api::host_labels::images(container)),
+            None => auth,
+        }
     }
 
     /// Highest template version of the service; zero without any.

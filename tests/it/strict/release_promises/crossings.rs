@@ -6,18 +6,19 @@ use super::images::{platform, write_context};
 use crate::harness::gateway::{Kind, Site};
 use crate::harness::git::{GitServer, Repository};
 use crate::harness::project::{PATIENT, Project};
+use crate::harness::repository::{PASSWORD, restore, set_repository};
 use crate::harness::{
     Cluster, Follow, Node, Prerequisite, Prerequisite::Program, SmallDisk, for_each_kind, require,
     run, until_value,
 };
-use crate::recovery::{PASSWORD, restore, set_repository};
 
 for_each_kind!(
     restored_swarm_rolls_back_to_a_release_before_its_backup,
     source_of_a_copy_says_why_it_deploys_nothing,
     clock_that_was_wrong_changes_no_outcome,
     full_disk_stops_no_task_and_the_release_follows,
-    rollback_warns_only_of_jobs_that_have_run
+    rollback_warns_only_of_jobs_that_have_run,
+    job_that_a_rollback_interrupts_keeps_its_log
 );
 
 /// Keys of a service that logs its file `/word`, and runs on.
@@ -164,10 +165,37 @@ fn rollback_warns_only_of_jobs_that_have_run(kind: Kind) {
         project.deploy(node).ok();
     }
 
-    let warnings = node.line("stack rollback --dry-run app").err;
+    let states = |number: usize| {
+        let services = node.json("/wsw/stacks/app/releases")[number - 1]["Services"].clone();
+        [0, 1].map(|at| services[at]["State"].clone())
+    };
+    assert_eq!(states(2), ["done", "scheduled"]);
+    let warnings = node.line("stack rollback app").err;
+    assert_eq!(states(3), ["restored", "scheduled"]);
     assert!(
         warnings.contains("The job migrate may have changed data"),
         "{warnings}"
     );
     assert!(!warnings.contains("yearly"), "{warnings}");
+}
+
+fn job_that_a_rollback_interrupts_keeps_its_log(kind: Kind) {
+    let (cluster, project) = (Cluster::of(0), Project::new(""));
+    kind.load(&cluster);
+    let (node, job) = (&cluster.manager, "{mode: replicated-job}");
+    write(&project, "first", kind.ending(), job);
+    project.deploy(node).ok();
+
+    write(&project, "migrating", reader(kind), job);
+    let _client = Follow::start(&mut project.command(node, "--yes"));
+    until_value("the release", || node.releases(), |it| it.contains('2'));
+    wait_word(node, "migrating");
+    node.line("stack rollback app").ok();
+    let states = || {
+        node.line("service ps --format {{.CurrentState}} app_web")
+            .ok()
+    };
+    until_value("the end of the job", states, |it| it.contains("Shutdown"));
+    let log = node.line("service logs --raw app_web").ok();
+    assert!(log.contains("migrating"), "{log}");
 }

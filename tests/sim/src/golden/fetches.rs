@@ -46,6 +46,10 @@ pub fn all() -> Vec<Form> {
         log: Some(TaskId::from_bytes([0x51; 16])),
         ..Release::default()
     };
+    let superseded = Release {
+        unreached: Some("shop_db: waits for site4".into()),
+        ..Release::default()
+    };
     let progress = UpdateProgress {
         is_fetching: true,
         is_late: true,
@@ -59,6 +63,7 @@ pub fn all() -> Vec<Form> {
         form(How::Named, "worker.fetches", &answers),
         form(How::Named, "writes.variables", &write),
         form(stored, "release.fetching", &release),
+        form(stored, "release.unreached", &superseded),
         form(stored, "update.late", &progress),
     ]
 }

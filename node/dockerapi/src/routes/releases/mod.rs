@@ -75,9 +75,9 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
             job: release::has_run_job(view, head, part),
         }
     });
-    let mut earlier = view.releases_of(&head.stack).map(|it| &it.head);
-    let previous = earlier.rfind(|it| it.number < head.number && it.state == State::Complete);
-    let variables = changed_variables(previous.map(|it| &**it), head);
+    let previous = (view.releases_of(&head.stack))
+        .rfind(|it| it.head.number < head.number && it.head.state == State::Complete);
+    let variables = changed_variables(previous.map(|it| &*it.head), head);
     let (reach, remark) = match release::reach(view, head) {
         Some(release::Reach::Pending(why)) => (Some(Reach::Pending), why),
         Some(release::Reach::TurnedBack(why)) => (Some(Reach::TurnedBack), why),
@@ -92,7 +92,9 @@ fn summary(view: &Store, stored: &StoredRelease) -> ReleaseSummary {
     ReleaseSummary {
         reach,
         remark,
-        previous: previous.map_or(0, |it| it.number),
+        previous: previous.map_or(0, |it| it.head.number),
+        repeats_previous: head.state == State::Complete
+            && previous.is_some_and(|it| release::is_repeated(it, stored)),
         stack: head.stack.clone(),
         since: rfc3339(head.since),
         number: head.number,

@@ -171,10 +171,10 @@ impl Trial {
                 }
             }
             // A restart by hand is no difference.
-            let current = view.service_by_name(&name).map(|it| &it.spec);
-            let restarts = current.map_or(0, |it| it.task.force_update);
+            let current = view.service_by_name(&name);
+            let restarts = current.map_or(0, |it| it.spec.task.force_update);
             let is_forced = stopped.contains(&name)
-                || current.is_some_and(|it| release::gains_files(it, &spec));
+                || current.is_some_and(|it| release::gains_files(&it.spec, &spec));
             spec.task.force_update = restarts.wrapping_add(is_forced.into());
             let own_volume = |task, target: &str| call.backend.own_volume(task, target);
             let remarks = match hints.get(&name) {
@@ -183,6 +183,13 @@ impl Trial {
             };
             if let Some(given) = given.get(name.as_str()) {
                 release::add_defaults(view, &mut spec, given.spec().task().restart.is_some());
+            }
+            // The spec alone would say that the service runs this version.
+            if current.is_some_and(|it| {
+                release::is_half_updated(view, it)
+                    && release::difference(&it.spec, &spec).is_empty()
+            }) {
+                spec.task.force_update = restarts.wrapping_add(1);
             }
             let named = |text: &String| format!("service {name}: {text}");
             self.warnings.extend(remarks.warnings.iter().map(named));
@@ -416,14 +423,18 @@ impl Trial {
             _ => Step::Waiting,
         };
         self.note("service", &name, action, details);
-        self.parts.push(Arc::new(Part {
+        let part = Part {
             name,
             spec: spec.map(Arc::new),
             auth,
             step,
             before: None,
             is_replaced: false,
-        }));
+        };
+        if release::renewed_login(view, stack, &part).is_some() {
+            self.note("login of", &part.name, Action::Update, Vec::new());
+        }
+        self.parts.push(Arc::new(part));
         Ok(())
     }
 
@@ -539,7 +550,8 @@ fn restored(view: &Store, stack: &str, number: Option<u64>) -> Result<Wanted, Er
     }
     let parts = found.parts.values().filter_map(|part| {
         let spec = ServiceSpec::clone(part.spec.as_ref()?);
-        Some((part.name.clone(), (Some(spec), part.auth.clone())))
+        let auth = release::restored_login(view, stack, part);
+        Some((part.name.clone(), (Some(spec), auth)))
     });
     Ok(parts.collect())
 }
