@@ -80,12 +80,13 @@ impl Release {
     /// True if it has ended without success, and no user has asked for that.
     pub fn has_failed(&self) -> bool {
         match self.state {
-            State::RolledBack => self
-                .failure
-                .as_ref()
-                .is_none_or(|it| it.message != CANCELLED),
+            State::RolledBack => !self.is_cancelled(),
             state => state == State::Paused,
         }
+    }
+
+    pub fn is_cancelled(&self) -> bool {
+        (self.failure.as_ref()).is_some_and(|it| it.message == CANCELLED)
     }
 }
 

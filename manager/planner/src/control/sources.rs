@@ -126,16 +126,23 @@ pub(super) fn handle(
 /// Refuses a change that would deploy the very commit again which a user has rolled back or cancelled.
 fn check_not_rolled_back(view: &Store, source: &Source) -> Result<()> {
     let stack = &source.stack;
-    let Some((attempt, running)) = source.attempt.as_ref().zip(view.running_release(stack)) else {
+    let Some(attempt) = source.attempt.as_ref().filter(|_| !source.is_paused) else {
         return Ok(());
     };
-    let is_restored =
-        running.head.restores.is_some() && running.head.number >= attempt.first_release;
-    let is_cancelled = (view.release_of(source))
-        .is_some_and(|it| it.head.state == State::RolledBack && !it.head.has_failed());
-    let is_running =
-        !running.head.commit.is_empty() && attempt.commit.starts_with(&running.head.commit);
-    if source.is_paused || is_running || !(is_restored || is_cancelled) {
+    let heads = || view.releases_of(stack).map(|it| &it.head);
+    let rollback = heads().rfind(|head| {
+        head.number >= attempt.first_release
+            && head.restores.is_some()
+            && matches!(head.state, State::Deploying | State::Complete)
+    });
+    let own = view.release_of(source).map(|it| &it.head);
+    let is_cancelled = own.is_some_and(|it| it.is_cancelled());
+    let running = view.running_release(stack).map(|it| &it.head);
+
+    // The rollback of a variable stays on its commit.
+    let is_other = |commit: &str| commit.is_empty() || !attempt.commit.starts_with(commit);
+    let chosen = rollback.or(running.filter(|_| is_cancelled));
+    if !chosen.is_some_and(|it| is_other(&it.commit)) {
         return Ok(());
     }
     Err(Error::conflict(format!(

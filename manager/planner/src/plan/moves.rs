@@ -289,7 +289,7 @@ fn step(
             MovePhase::Copying => claim.moving = enter(MovePhase::Stopping),
             MovePhase::Stopping => claim.moving = enter(MovePhase::Finishing),
             MovePhase::Finishing => {
-                // After a restore the standby keeps its copy for a day, as the home does.
+                // After a restore the standby keeps its copy, as the home does.
                 if moving.standby.is_none() && moving.restore.is_none() {
                     super::standbys::dismiss(view, claim);
                 }

@@ -44,6 +44,9 @@ pub fn is_repeated(earlier: &StoredRelease, later: &StoredRelease) -> bool {
         release.parts.values().filter_map(|it| it.spec.as_deref())
     }
     let is_same = |(old, new): (&ServiceSpec, &ServiceSpec)| {
+        if old == new {
+            return true;
+        }
         let mut old = old.clone();
         old.task.force_update = new.task.force_update;
         old.annotations.name == new.annotations.name && difference(&old, new).is_empty()

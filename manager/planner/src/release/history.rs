@@ -1,6 +1,6 @@
 //! Length of a stack's history.
 
-use super::{Action, Due};
+use super::{Action, Due, is_repeated};
 use crate::Store;
 use crate::control::release::removal;
 use crate::store::StoredRelease;
@@ -28,14 +28,15 @@ pub(super) fn trim(view: &Store, stack: &str, now: Time, due: &mut Due) {
             && (last.head.state == State::Complete || is_abandoned(last))
     });
     if !is_removed {
-        // Failed releases do not displace the one that the stack runs.
-        let running = begun
-            .iter()
-            .rposition(|it| it.head.state == State::Complete);
-        begun.truncate(begun.len().saturating_sub(KEPT_RELEASES));
-        if let Some(running) = running.filter(|at| *at < begun.len()) {
-            begun.remove(running);
-        }
+        // Failed releases do not displace the one that the stack runs, nor repeated ones the one before it.
+        let older = begun.len().saturating_sub(KEPT_RELEASES);
+        let newest_first = begun.iter().copied().rev().filter(|_| older > 0);
+        let mut complete = newest_first.filter(|it| it.head.state == State::Complete);
+        let running = complete.next();
+        let before = running.and_then(|running| complete.find(|it| !is_repeated(it, running)));
+        let needed = [running, before].map(|it| it.map(|it| it.head.number));
+        begun.truncate(older);
+        begun.retain(|it| !needed.contains(&Some(it.head.number)));
     }
     gone.extend(begun);
     if !gone.is_empty() {

@@ -34,7 +34,7 @@ pub use compose::{add_defaults, choose_versions, inherit_volumes, stopped_server
 pub use departures::{Departure, departures, is_repeated};
 pub use difference::{difference, pauses};
 pub use files::gains_files;
-pub use logins::{renewed_login, restored_login};
+pub use logins::{latest_login, renewed_login};
 pub use preview::{begin, next_number, review, successions, try_out};
 pub use progress::{handovers, has_run_job, progress};
 pub use reach::{Reach, reach};
@@ -230,8 +230,7 @@ fn dependencies<'a>(
 
 fn deploy(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
     let StoredRelease { head, parts } = release;
-    let logins = (parts.values()).filter_map(|part| renewed_login(view, &head.stack, part));
-    (due.actions).extend(logins.map(|login| Action::Commit(vec![login])));
+    logins::renew(view, release, due);
     if let Some(steps) = replace::make_way(view, release) {
         return due.actions.extend(steps);
     }
@@ -324,6 +323,7 @@ fn roll_back(view: &Store, release: &StoredRelease, now: Time, due: &mut Due) {
         }
         return;
     }
+    logins::renew(view, release, due);
     let bystanders = files::bystanders(view, release);
     let is_written = |part: &&Arc<Part>| matches!(part.step, Step::Applied(_) | Step::Cleared);
     let mut pending = BTreeMap::new();

@@ -80,14 +80,15 @@ fn half_updated_service_is_not_as_the_project_says(kind: Kind) {
 fn renewed_login_arrives_and_outlasts_a_rollback(kind: Kind) {
     let (cluster, project) = swarm(kind);
     let node = &cluster.manager;
-    let deploy = |login: &str| {
+    let try_deploy = |login: &str| {
         let config = json!({"auths": {"https://index.docker.io/v1/": {"auth": login}}});
         let mut command = project.command(node, "--yes --with-registry-auth");
         if !login.is_empty() {
             command.env("DOCKER_AUTH_CONFIG", config.to_string());
         }
-        run(&mut command).ok()
+        run(&mut command)
     };
+    let deploy = |login: &str| try_deploy(login).ok();
     // `u:old` and `u:new`.
     let (old, new) = ("dTpvbGQ=", "dTpuZXc=");
     for version in [1, 2] {
@@ -98,11 +99,21 @@ fn renewed_login_arrives_and_outlasts_a_rollback(kind: Kind) {
     let task = node.running("app_web");
     assert!(deploy(new).contains("login of web"));
     assert_eq!(node.running("app_web"), task);
+    // Tokens of CI jobs differ each time.
+    for login in [old, new].repeat(5) {
+        deploy(login);
+    }
     let said = node.line("stack rollback app").ok();
     assert!(said.starts_with("Going back to release 1 "), "{said}");
 
     write(&project, waiting(kind), 1, "*fast");
-    for login in [new, "", new] {
+    assert!(deploy(new).contains("Nothing to change"));
+    deploy(old);
+    write(&project, kind.failing(), 3, PATIENT);
+    try_deploy(new).failed();
+    write(&project, waiting(kind), 1, "*fast");
+    assert!(!deploy(new).contains("login of web"));
+    for login in ["", new] {
         let said = deploy(login);
         assert!(said.contains("Nothing to change"), "{said}");
     }

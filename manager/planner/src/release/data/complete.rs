@@ -50,7 +50,11 @@ pub fn complete(
     let service = view.service_by_name(&spec.annotations.name).map(|it| &**it);
     let current = service.map(|it| &*it.spec);
     let targets = anonymous(spec, current, hints);
-    if current.is_some_and(|current| difference(current, spec).is_empty()) {
+    // A service of an earlier version is restarted only for files that its next task would lose, and that can be kept.
+    let can_adopt = |service: &Service| {
+        !targets.is_empty() && !spec.mode.is_job() && adopted(view, service).is_some()
+    };
+    if service.is_some_and(|it| difference(&it.spec, spec).is_empty() && !can_adopt(it)) {
         let warn = |target| {
             format!(
                 "the anonymous volume at {target} lasts only as long as its task; deploy any change of the service to keep it, or mark it as a cache with the label {SCOPE}=node"

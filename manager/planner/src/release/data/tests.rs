@@ -396,8 +396,6 @@ fn first_change_adopts_an_earlier_anonymous_volume() {
     let mut site = Site::new(&[(1, "earlier", files())]);
     let db = service("db", &[""]);
     site.deploy_as_they_are(vec![db.clone()]);
-    site.deploy(vec![db.clone()]).unwrap();
-    assert!(site.spec("db") == &db && site.warns("lasts only as long as its task"));
     // It stays with the service even if that release fails.
     let mut failing = db.clone();
     failing.task.container.image = "broken".into();
@@ -407,6 +405,15 @@ fn first_change_adopts_an_earlier_anonymous_volume() {
     site.deploy(vec![replicas(db, 2)]).unwrap();
     assert_eq!(site.volumes("db", 1), ["earlier"]);
     assert!(site.volumes("db", 2)[0].starts_with("app_db.data0-"));
+}
+
+#[test]
+fn deployment_without_a_change_adopts_it_too() {
+    let mut site = Site::new(&[(1, "earlier", files())]);
+    let db = service("db", &[""]);
+    site.deploy_as_they_are(vec![db.clone()]);
+    assert_eq!(site.deploy(vec![db]).unwrap(), "earlier kept n1");
+    assert_eq!(site.volumes("db", 1), ["earlier"]);
 }
 
 #[test]

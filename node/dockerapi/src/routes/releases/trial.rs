@@ -104,6 +104,7 @@ impl Trial {
         trial
             .place(call, (view, &mut copy), request, &mut wanted)
             .await?;
+        finish_updates(view, request, &mut wanted);
         for (name, (spec, auth)) in wanted {
             let added = trial.add_service(view, &call.name, name.clone(), spec, auth);
             added.map_err(|error| of("service", &name, error))?;
@@ -116,6 +117,10 @@ impl Trial {
             .filter(|it| view.service_by_name(it.0).is_some())
         {
             trial.add_detail(name, format!("removed first, because {why}"));
+        }
+        // The stored login goes with the service that is removed first.
+        for part in (trial.parts.iter_mut()).filter(|it| it.is_replaced && it.auth.is_none()) {
+            Arc::make_mut(part).auth = release::latest_login(view, &call.name, part);
         }
         for (taker, giver) in release::successions(view, &trial.parts) {
             trial.add_detail(&taker, format!("starts after {giver} has stopped"));
@@ -183,13 +188,6 @@ impl Trial {
             };
             if let Some(given) = given.get(name.as_str()) {
                 release::add_defaults(view, &mut spec, given.spec().task().restart.is_some());
-            }
-            // The spec alone would say that the service runs this version.
-            if current.is_some_and(|it| {
-                release::is_half_updated(view, it)
-                    && release::difference(&it.spec, &spec).is_empty()
-            }) {
-                spec.task.force_update = restarts.wrapping_add(1);
             }
             let named = |text: &String| format!("service {name}: {text}");
             self.warnings.extend(remarks.warnings.iter().map(named));
@@ -498,6 +496,20 @@ fn share_project_files(request: &ReleaseRequest, wanted: &mut Wanted) {
     }
 }
 
+/// Restarts the services whose paused update has left tasks of another version. By its spec alone, such a service
+/// would be as the project says.
+fn finish_updates(view: &Store, request: &ReleaseRequest, wanted: &mut Wanted) {
+    let specs = wanted.values_mut().filter_map(|it| it.0.as_mut());
+    for spec in specs.filter(|it| !request.kept().contains(&it.annotations.name)) {
+        if let Some(current) = view.service_by_name(&spec.annotations.name)
+            && release::is_half_updated(view, current)
+            && release::difference(&current.spec, spec).is_empty()
+        {
+            spec.task.force_update = spec.task.force_update.wrapping_add(1);
+        }
+    }
+}
+
 /// Refuses a secret that a route cannot use as its certificate; returns warnings.
 fn trial_of_certificates(call: &Call, copy: &Store, part: &Part) -> Result<Vec<String>, Error> {
     let Some(spec) = &part.spec else {
@@ -550,7 +562,7 @@ fn restored(view: &Store, stack: &str, number: Option<u64>) -> Result<Wanted, Er
     }
     let parts = found.parts.values().filter_map(|part| {
         let spec = ServiceSpec::clone(part.spec.as_ref()?);
-        let auth = release::restored_login(view, stack, part);
+        let auth = release::latest_login(view, stack, part);
         Some((part.name.clone(), (Some(spec), auth)))
     });
     Ok(parts.collect())
