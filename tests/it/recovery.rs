@@ -6,7 +6,7 @@ use crate::harness::inbox::{Inbox, hurried};
 use crate::harness::project::Project;
 use crate::harness::repository::{PASSWORD, restore, set_repository};
 use crate::harness::{
-    Cluster, Follow, Net, Node, Prerequisite::Program, Root, Run, Setup, SmallDisk, WSW, Workload,
+    Cluster, Follow, Net, Node, Prerequisite::Program, Root, Run, Setup, SmallDisk, Workload,
     for_each_kind, require, run, until, until_value,
 };
 use std::fs;
