@@ -188,14 +188,13 @@ fn job_that_a_rollback_interrupts_keeps_its_log(kind: Kind) {
 
     write(&project, "migrating", reader(kind), job);
     let _client = Follow::start(&mut project.command(node, "--yes"));
-    until_value("the release", || node.releases(), |it| it.contains('2'));
-    wait_word(node, "migrating");
+    let log = || node.line("service logs --raw app_web").out;
+    until_value("the job", log, |it| it.contains("migrating"));
     node.line("stack rollback app").ok();
     let states = || {
         node.line("service ps --format {{.CurrentState}} app_web")
             .ok()
     };
     until_value("the end of the job", states, |it| it.contains("Shutdown"));
-    let log = node.line("service logs --raw app_web").ok();
-    assert!(log.contains("migrating"), "{log}");
+    assert!(log().contains("migrating"), "{}", log());
 }

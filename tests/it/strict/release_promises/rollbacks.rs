@@ -154,7 +154,7 @@ fn hanging_hook_ends_with_the_timeout(kind: Kind) {
     let failure = run(&mut project.command(&cluster.manager, "--yes --timeout 2s")).failed();
     let cause = match kind {
         Kind::Container => "no progress for 2 s",
-        Kind::Wasm => "post_start",
+        Kind::Wasm => "a WebAssembly program cannot have it",
     };
     assert!(failure.contains(cause), "{failure}");
 }
