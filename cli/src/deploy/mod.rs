@@ -26,7 +26,8 @@ use std::{
 };
 
 use release::Review;
-use wsw_api::source::Deployment;
+use wsw_api::{host_labels::mounted_image, registry::RegistryAuth, source::Deployment};
+use wsw_engine_types::release::ReleasedService;
 
 use crate::{
     Session,
@@ -159,10 +160,7 @@ async fn deploy(
     .await?;
     for service in stack.request.services.iter_mut().flatten() {
         service.pull = Some(service.pull() || matches.on("pull"));
-        let image = service.spec().task().container().image();
-        service.auth = matches
-            .on("with-registry-auth")
-            .then(|| credentials::header(image).1);
+        service.auth = (matches.on("with-registry-auth")).then(|| login(service));
     }
     if matches.on("prepare") {
         return prepare::run(&session, &project.name, &stack.request).await;
@@ -211,6 +209,24 @@ fn shown(path: &Path, directory: &Path) -> String {
         same if same.as_os_str().is_empty() => ".".into(),
         other => other.display().to_string(),
     }
+}
+
+/// Returns the one login that a service gets: that for its own image, or else for the first that it mounts.
+fn login(service: &ReleasedService) -> String {
+    let container = service.spec().task().container();
+    let own = credentials::header(container.image()).1;
+    let is_for = |login: &str, image: &str| RegistryAuth::new(login).is_for(image);
+    if is_for(&own, container.image()) {
+        return own;
+    }
+    let labels = container.labels().iter();
+    let mounted = labels.filter_map(|(name, value)| mounted_image(name, value));
+    // The images of the project's files have no registry or namespace in their names.
+    let mut logins = (mounted.filter(|image| image.contains('/')))
+        .map(|image| (credentials::header(&image).1, image));
+    logins
+        .find(|(login, image)| is_for(login, image))
+        .map_or(own, |it| it.0)
 }
 
 /// Returns the commit of the project's Git repository, with `-dirty` if files were changed since.

@@ -5,8 +5,11 @@ use crate::Store;
 use crate::store::StoredRelease;
 use std::sync::Arc;
 use wsw_api::entry::Change;
+use wsw_api::host_labels::images;
+use wsw_api::object::Service;
 use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth, ServiceAuth};
 use wsw_api::release::{Part, Step};
+use wsw_api::spec::ContainerSpec;
 
 /// Returns the change that gives the login of a release to a service that is unchanged or has gone back, if the login
 /// is new. It is no write to the service, which would run a job again.
@@ -15,7 +18,7 @@ pub fn renewed_login(view: &Store, stack: &str, part: &Part) -> Option<Change> {
     let given = part.auth.clone().filter(|_| has_old_version)?;
     let service = view.service_in(stack, &part.name)?;
     let container = &service.spec.task.container;
-    let is_usable = given.size() <= MAX_REGISTRY_AUTH && given.is_for(&container.image);
+    let is_usable = given.size() <= MAX_REGISTRY_AUTH && fits(&given, container);
     let current = Some(view.bound_login(service, given, container));
 
     let stored = view.registry_auth(&service.id).unwrap_or_default();
@@ -25,12 +28,24 @@ pub fn renewed_login(view: &Store, stack: &str, part: &Part) -> Option<Change> {
     })
 }
 
-/// Returns the login that a service has stored for the image of a part, or else the part's own.
+/// Returns the login that a service has stored for the images of a part, or else the part's own. A service that was
+/// removed takes that of another service of its stack in place of its own, which has not been renewed.
 pub fn latest_login(view: &Store, stack: &str, part: &Part) -> Option<RegistryAuth> {
-    let image = &part.spec.as_ref()?.task.container.image;
-    let service = view.service_in(stack, &part.name);
-    let stored = service.and_then(|it| view.registry_auth(&it.id)?.current);
-    (stored.filter(|it| it.is_for(image))).or_else(|| part.auth.clone())
+    let container = &part.spec.as_ref()?.task.container;
+    let stored = |service: &Arc<Service>| {
+        let login = view.registry_auth(&service.id)?.current;
+        login.filter(|it| fits(it, container))
+    };
+    let latest = match view.service_in(stack, &part.name) {
+        Some(service) => stored(service),
+        None if part.auth.is_some() => view.services_of(stack).find_map(stored),
+        None => None,
+    };
+    latest.or_else(|| part.auth.clone())
+}
+
+fn fits(login: &RegistryAuth, container: &ContainerSpec) -> bool {
+    images(container).iter().any(|image| login.is_for(image))
 }
 
 pub(super) fn renew(view: &Store, StoredRelease { head, parts }: &StoredRelease, due: &mut Due) {

@@ -388,7 +388,7 @@ impl Store {
     }
 
     /// Binds a login of a service to the images of one of its versions.
-    pub(crate) fn bound_login(
+    pub fn bound_login(
         &self,
         service: &Service,
         auth: RegistryAuth,

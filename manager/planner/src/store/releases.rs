@@ -79,7 +79,7 @@ impl Store {
     }
 
     /// Finds a service of a release. Its name may have passed to another stack since the release began.
-    pub(crate) fn service_in(&self, stack: &str, name: &str) -> Option<&Arc<Service>> {
+    pub fn service_in(&self, stack: &str, name: &str) -> Option<&Arc<Service>> {
         let found = self.service_by_name(name);
         found.filter(|it| stack_of(&it.spec.annotations.labels) == Some(stack))
     }

@@ -47,7 +47,7 @@ impl<'a> Admission<'a> {
     }
 
     /// False for an image that has been checked, and for a name that the planner refuses.
-    fn is_new(&self, image: &str, known: &BTreeSet<String>) -> bool {
+    pub(super) fn is_new(&self, image: &str, known: &BTreeSet<String>) -> bool {
         !known.contains(image) && self.rules.missing(image).is_none()
     }
 
@@ -56,12 +56,12 @@ impl<'a> Admission<'a> {
     }
 
     /// True for a tag that is new to a service, and that the stack may name only with a digest.
-    pub(super) fn needs_digest(&self, image: &str, known: &BTreeSet<String>) -> bool {
+    fn needs_digest(&self, image: &str, known: &BTreeSet<String>) -> bool {
         self.is_new(image, known) && self.lacks_digest(image)
     }
 
     /// None if nobody has the image. [`Self::check`] then refuses it with the cause.
-    pub(super) async fn digest(&self, tag: &str, login: Option<RegistryAuth>) -> Option<String> {
+    async fn digest(&self, tag: &str, login: Option<RegistryAuth>) -> Option<String> {
         Some(look_up_image(self.call, tag, login).await.ok()?.digest)
     }
 

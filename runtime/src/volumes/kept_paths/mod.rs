@@ -211,7 +211,11 @@ impl KeptPaths {
         let whole = Vec::from_iter(all.iter().filter(is_whole));
         let earlier = whole.last().copied().or_else(|| all.iter().rfind(is_moved));
 
-        let by_tasks = earlier.is_some_and(|it| it.is_open && it.identity == identity(path));
+        // The writes that no look has seen may be in a file that has replaced theirs, as after `git stash pop`.
+        let has_last_writes = |it: &Kept| {
+            it.identity == identity(path) || (it.path == path && !seen.is_quiet && path.is_file())
+        };
+        let by_tasks = earlier.is_some_and(|it| it.is_open && has_last_writes(it));
         let last = earlier.map(|it| it.listing.clone()).unwrap_or_default();
         let new = Kept {
             is_open: true,

@@ -250,6 +250,18 @@ fn a_small_store_that_is_its_seed_again_waits_whatever_the_daemon_has_seen() {
 }
 
 #[test]
+fn a_first_write_stays_data_in_a_file_that_git_has_put_back() {
+    let shop = Shop::running("app.db");
+    shop.run("echo row >>shop/app.db");
+    shop.run("cd shop; git -c user.name=a -c user.email=a@b stash -q; git stash pop -q");
+    shop.stop();
+    shop.start();
+    shop.stop();
+    shop.run("git -C shop checkout -q app.db");
+    assert!(shop.waits());
+}
+
+#[test]
 fn a_stopped_database_is_not_overwritten_or_deleted() {
     for script in [
         "cp seed shop/db/rows",

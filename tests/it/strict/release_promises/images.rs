@@ -3,7 +3,9 @@
 use crate::harness::gateway::{Kind, Site};
 use crate::harness::programs::programs;
 use crate::harness::project::Project;
-use crate::harness::{Root, for_each_kind, guest, require, run, until_value};
+use crate::harness::{
+    Cluster, Registry, Root, WSW, for_each_kind, guest, require, run, until_value,
+};
 use wsw_test_support::corrupt::Mutator;
 
 for_each_kind!(
@@ -48,6 +50,59 @@ fn service_gets_the_image_that_another_one_builds() {
             [page; 2]
         );
     }
+}
+
+#[test]
+fn mounted_image_of_a_private_registry_is_pinned() {
+    require!(Root, programs(), Registry::PROGRAM, Registry::LOGIN);
+    let (cluster, project) = (Cluster::of(0), Project::new(""));
+    cluster.load_infinite();
+    let (node, registry) = (&cluster.manager, Registry::with_login());
+    let host = registry.host();
+    let login = serde_json::json!({"auths": {&host: {"auth": "d2VuZHk6czNjcmV0LXBhc3M="}}});
+    let wsw = |line: String| {
+        let words = Vec::from_iter(line.split(' '));
+        let mut command = node.client(std::path::Path::new(*WSW), &words);
+        command.current_dir(project.path());
+        run(command.env("DOCKER_AUTH_CONFIG", login.to_string())).ok()
+    };
+    project.write("Dockerfile", "FROM scratch\nCOPY page /");
+    let push = |page: &str| {
+        project.write("page", page);
+        for verb in ["build . -qt", "push", "rmi"] {
+            wsw(format!("{verb} {host}/assets:1"));
+        }
+    };
+    project.compose(&format!(
+        "services: {{web: {{image: eon01/infinite, stop_signal: SIGKILL, deploy: *fast,
+  volumes: [{{type: image, source: '{host}/assets:1', target: /www}}]}}}}"
+    ));
+    let page_after = |line: &str| {
+        wsw(line.to_owned());
+        let task = node.running("app_web").into_keys().next().unwrap();
+        wsw(format!("exec app_web.1.{task} cat /www/page"))
+    };
+
+    push("one");
+    assert_eq!(page_after("deploy --yes --with-registry-auth"), "one");
+    push("two");
+    assert_eq!(page_after("deploy --yes --with-registry-auth"), "one");
+    assert_eq!(
+        page_after("deploy --yes --with-registry-auth --pull"),
+        "two"
+    );
+    assert_eq!(page_after("stack rollback app"), "one");
+
+    // `wendy:expired`.
+    let expired = serde_json::json!({"auths": {&host: {"auth": "d2VuZHk6ZXhwaXJlZA=="}}});
+    let mut deploy = project.command(node, "--yes --with-registry-auth");
+    let said = run(deploy.env("DOCKER_AUTH_CONFIG", expired.to_string()));
+    assert!(
+        said.err.contains("keeps its registry login"),
+        "{}",
+        said.err
+    );
+    assert!(said.ok().ends_with("Nothing to change.\n"));
 }
 
 /// Writes the context of an image that runs for ever, and has a file that cannot be compressed.

@@ -4,17 +4,24 @@ use super::super::sources::{grant, project};
 use crate::harness::gateway::{Kind, Site};
 use crate::harness::git::{GitServer, Repository};
 use crate::harness::project::{PATIENT, Project};
-use crate::harness::{Cluster, Prerequisite::Program, for_each_kind, require, run, until_value};
+use crate::harness::{
+    Cluster, Node, Prerequisite::Program, Run, for_each_kind, require, run, until_value,
+};
 use serde_json::json;
 
 for_each_kind!(
     rollback_passes_a_release_that_has_changed_nothing,
     half_updated_service_is_not_as_the_project_says,
     renewed_login_arrives_and_outlasts_a_rollback,
+    service_that_comes_back_gets_the_renewed_login,
     variable_does_not_bring_a_commit_back_that_was_rolled_back,
     hanging_hook_ends_with_the_timeout,
     scheduled_job_may_be_run_during_a_release
 );
+
+/// `u:old` and `u:new`.
+const OLD_LOGIN: &str = "dTpvbGQ=";
+const NEW_LOGIN: &str = "dTpuZXc=";
 
 fn waiting(kind: Kind) -> &'static str {
     match kind {
@@ -77,20 +84,21 @@ fn half_updated_service_is_not_as_the_project_says(kind: Kind) {
     project.deploy(node).failed();
 }
 
+/// An empty login stands for a client that has none.
+fn deploy_with(project: &Project, node: &Node, login: &str) -> Run {
+    let config = json!({"auths": {"https://index.docker.io/v1/": {"auth": login}}});
+    let mut command = project.command(node, "--yes --with-registry-auth");
+    if !login.is_empty() {
+        command.env("DOCKER_AUTH_CONFIG", config.to_string());
+    }
+    run(&mut command)
+}
+
 fn renewed_login_arrives_and_outlasts_a_rollback(kind: Kind) {
     let (cluster, project) = swarm(kind);
     let node = &cluster.manager;
-    let try_deploy = |login: &str| {
-        let config = json!({"auths": {"https://index.docker.io/v1/": {"auth": login}}});
-        let mut command = project.command(node, "--yes --with-registry-auth");
-        if !login.is_empty() {
-            command.env("DOCKER_AUTH_CONFIG", config.to_string());
-        }
-        run(&mut command)
-    };
-    let deploy = |login: &str| try_deploy(login).ok();
-    // `u:old` and `u:new`.
-    let (old, new) = ("dTpvbGQ=", "dTpuZXc=");
+    let deploy = |login: &str| deploy_with(&project, node, login).ok();
+    let (old, new) = (OLD_LOGIN, NEW_LOGIN);
     for version in [1, 2] {
         write(&project, waiting(kind), version, "*fast");
         deploy(old);
@@ -110,13 +118,31 @@ fn renewed_login_arrives_and_outlasts_a_rollback(kind: Kind) {
     assert!(deploy(new).contains("Nothing to change"));
     deploy(old);
     write(&project, kind.failing(), 3, PATIENT);
-    try_deploy(new).failed();
+    deploy_with(&project, node, new).failed();
     write(&project, waiting(kind), 1, "*fast");
     assert!(!deploy(new).contains("login of web"));
     for login in ["", new] {
         let said = deploy(login);
         assert!(said.contains("Nothing to change"), "{said}");
     }
+}
+
+fn service_that_comes_back_gets_the_renewed_login(kind: Kind) {
+    let (cluster, project) = swarm(kind);
+    let (node, service) = (
+        &cluster.manager,
+        format!("{{{}, deploy: *fast}}", waiting(kind)),
+    );
+    let both = format!("services: {{web: {service}, old: {service}}}");
+    project.compose(&both);
+    deploy_with(&project, node, OLD_LOGIN).ok();
+    project.compose(&format!("services: {{web: {service}}}"));
+    deploy_with(&project, node, NEW_LOGIN).ok();
+
+    node.line("stack rollback app").ok();
+    project.compose(&both);
+    let said = deploy_with(&project, node, NEW_LOGIN).ok();
+    assert!(said.contains("Nothing to change"), "{said}");
 }
 
 fn variable_does_not_bring_a_commit_back_that_was_rolled_back(kind: Kind) {

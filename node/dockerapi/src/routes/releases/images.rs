@@ -5,12 +5,11 @@
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::routes::service_images::{Admission, add_digest};
+use crate::routes::service_images::Admission;
 use crate::routes::{ownership, services};
 use futures_util::{StreamExt, stream};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use wsw_api::access::Name;
 use wsw_api::feature::{Feature, announced};
 use wsw_api::host_labels;
 use wsw_api::image::ImageDescriptor;
@@ -177,48 +176,6 @@ pub(super) fn add_project_files(view: &Store, request: &mut ReleaseRequest) -> V
             .extend(labels);
     }
     warnings
-}
-
-/// Adds digests to the images that the services of a user mount.
-pub(super) async fn pin_mounts(call: &Call, view: &Store, request: &mut ReleaseRequest) {
-    let Some(admission) = Admission::new(call, view, &call.name) else {
-        return;
-    };
-    for service in request.services.iter_mut().flatten() {
-        let (name, pulls) = (service.spec().name(), service.pull());
-        let current = view.service_by_name(name).map(|it| &it.spec);
-        let known = current.map(|it| admission.known(it)).unwrap_or_default();
-        let running = current.map(|it| host_labels::images(&it.task.container));
-        let login = admission.login(name, auth(service));
-
-        let task = service.spec.as_mut().and_then(|it| it.task.as_mut());
-        let labels = task.and_then(|it| it.container.as_mut()?.labels.as_mut());
-        for (name, value) in labels.into_iter().flatten() {
-            let tag = host_labels::mounted_image(name, value);
-            let Some(tag) = tag.filter(|it| admission.needs_digest(it, &known)) else {
-                continue;
-            };
-            let kept = running
-                .iter()
-                .flatten()
-                .skip(1)
-                .map(|it| name_and_digest(it));
-            let kept = kept
-                .filter(|(name, _)| *name == tag && !pulls)
-                .map(|(_, digest)| digest)
-                .next();
-            // A dry run comes before the builds, and no registry is to be asked for their images.
-            let may_be_unbuilt =
-                call.query.flag("dryRun") && Name::of_image(&tag).has_prefix(&call.name);
-            let digest = match (call.backend.image_own(&tag).await, kept) {
-                (Some(own), _) => Some(own.digest),
-                (None, Some(kept)) => Some(kept.to_owned()),
-                (None, None) if may_be_unbuilt => None,
-                (None, None) => admission.digest(&tag, login.clone()).await,
-            };
-            add_digest(value, &tag, digest);
-        }
-    }
 }
 
 /// Returns the doubt about a service whose image cannot be read, unless its volumes are a cache.

@@ -6,6 +6,8 @@
 
 pub mod data;
 mod images;
+mod logins;
+mod mounts;
 mod prepare;
 mod rebuilt;
 mod trial;
@@ -155,9 +157,10 @@ pub async fn create(mut call: Call) -> Answer {
     let number = release::next_number(&view, &call.name)?;
     let mut doubts = Vec::new();
     let mut warnings = images::add_project_files(&view, &mut request);
+    warnings.extend(Box::pin(logins::drop_refused(&call, &view, &mut request)).await);
     Box::pin(rebuilt::keep_running(&call, &view, &mut request)).await;
     warnings.extend(images::pin(&call, &view, &mut request, &mut doubts).await?);
-    images::pin_mounts(&call, &view, &mut request).await;
+    mounts::pin(&call, &view, &mut request).await;
     let hints = images::hints(&call, &view, &request, &mut doubts).await;
     if let Some(doubt) =
         (doubts.first()).filter(|_| call.user.as_ref().is_some_and(|it| it.is_source()))
