@@ -2,7 +2,7 @@
 //!
 //! Never: checks networks, ports or data, which the project's containers under Compose may still have.
 
-use super::{images, read_request, trial};
+use super::{images, mounts, read_request, trial};
 use crate::call::{self, Call};
 use crate::convert::service;
 use crate::error::{Answer, ApiError};
@@ -67,7 +67,7 @@ pub async fn prepare(mut call: Call) -> Answer {
     let number = release::next_number(&view, &call.name)?;
     let mut warnings = images::add_project_files(&view, &mut request);
     warnings.extend(images::pin(&call, &view, &mut request, &mut Vec::new()).await?);
-    images::pin_mounts(&call, &view, &mut request).await;
+    mounts::pin(&call, &view, &mut request).await;
 
     let parts = request.services().iter().map(|it| {
         part(&call.name, it).map_err(|error| trial::of("service", it.spec().name(), error))
