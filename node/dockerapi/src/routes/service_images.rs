@@ -39,7 +39,7 @@ impl<'a> Admission<'a> {
     }
 
     /// Returns the login of the request, or else the one that the service has stored.
-    pub(super) fn login(&self, service: &str, given: Option<RegistryAuth>) -> Option<RegistryAuth> {
+    fn login(&self, service: &str, given: Option<RegistryAuth>) -> Option<RegistryAuth> {
         let current = self.whole.service_by_name(service);
         let stack = Some(self.rules.stack.as_str());
         let current = current.filter(|it| stack_of(&it.spec.annotations.labels) == stack);

@@ -93,7 +93,10 @@ fn mounted_image_of_a_private_registry_is_pinned() {
     );
     assert_eq!(page_after("stack rollback app"), "one");
 
-    // `wendy:expired`.
+    // `wendy:expired`, for a tag that the manager has built.
+    project.write("page", "three");
+    wsw(format!("build . -qt {host}/assets:1"));
+    assert_eq!(page_after("deploy --yes"), "three");
     let expired = serde_json::json!({"auths": {&host: {"auth": "d2VuZHk6ZXhwaXJlZA=="}}});
     let mut deploy = project.command(node, "--yes --with-registry-auth");
     let said = run(deploy.env("DOCKER_AUTH_CONFIG", expired.to_string()));
@@ -103,6 +106,12 @@ fn mounted_image_of_a_private_registry_is_pinned() {
         said.err
     );
     assert!(said.ok().ends_with("Nothing to change.\n"));
+
+    wsw(format!("tag {host}/assets:1 kept"));
+    wsw(format!("rmi {host}/assets:1"));
+    drop(registry);
+    let said = run(&mut project.command(node, "--yes --pull")).err;
+    assert!(said.contains("keeps the image that it mounts"), "{said}");
 }
 
 /// Writes the context of an image that runs for ever, and has a file that cannot be compressed.

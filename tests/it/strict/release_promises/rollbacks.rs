@@ -25,7 +25,7 @@ const NEW_LOGIN: &str = "dTpuZXc=";
 
 fn waiting(kind: Kind) -> &'static str {
     match kind {
-        Kind::Container => "image: eon01/infinite, stop_signal: SIGKILL",
+        Kind::Container => "image: infinite, stop_signal: SIGKILL",
         Kind::Wasm => "image: files, command: wait",
     }
 }
@@ -33,6 +33,10 @@ fn waiting(kind: Kind) -> &'static str {
 fn swarm(kind: Kind) -> (Cluster, Project) {
     let cluster = Cluster::of(0);
     kind.load(&cluster);
+    // No registry is asked about a login for an image with such a name.
+    if kind == Kind::Container {
+        cluster.manager.line("tag eon01/infinite infinite").ok();
+    }
     (cluster, Project::new(""))
 }
 
@@ -117,7 +121,7 @@ fn renewed_login_arrives_and_outlasts_a_rollback(kind: Kind) {
     write(&project, waiting(kind), 1, "*fast");
     assert!(deploy(new).contains("Nothing to change"));
     deploy(old);
-    write(&project, kind.failing(), 3, PATIENT);
+    write(&project, &kind.failing().replace("eon01/", ""), 3, PATIENT);
     deploy_with(&project, node, new).failed();
     write(&project, waiting(kind), 1, "*fast");
     assert!(!deploy(new).contains("login of web"));

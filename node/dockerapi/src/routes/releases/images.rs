@@ -35,6 +35,14 @@ pub(super) fn auth(service: &ReleasedService) -> Option<RegistryAuth> {
         .map(|text| RegistryAuth::new(text).or_for_image(image(service)))
 }
 
+/// Returns the login with which the tasks of a service would pull: that of the request, or else the stored one.
+pub(super) fn login(call: &Call, view: &Store, service: &ReleasedService) -> Option<RegistryAuth> {
+    auth(service).or_else(|| {
+        let current = view.service_in(&call.name, service.spec().name())?;
+        view.registry_auth(&current.id)?.current
+    })
+}
+
 fn image(service: &ReleasedService) -> &str {
     service.spec().task().container().image()
 }
@@ -86,7 +94,8 @@ pub(super) async fn pin(
             ),
             None if service.unbuilt() || is_refused(image(service)) => {}
             None => {
-                wanted.insert(image(service).to_owned(), auth(service));
+                let known = wanted.entry(image(service).to_owned()).or_insert(None);
+                *known = login(call, view, service).or(known.take());
                 looked_up.push(service);
             }
         }
@@ -205,7 +214,10 @@ pub(super) async fn hints(
         let images = running(service)
             .into_iter()
             .chain([image(service).to_owned()]);
-        wanted.extend(images.map(|image| (image, auth(service))));
+        for image in images {
+            let known = wanted.entry(image).or_insert(None);
+            *known = login(call, view, service).or(known.take());
+        }
     }
     let looks = wanted.into_iter().map(|(image, auth)| async move {
         let found = ownership::look_up_volumes(call, &image, auth).await;

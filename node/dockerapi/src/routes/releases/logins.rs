@@ -32,9 +32,10 @@ pub(super) async fn drop_refused(
         let Some(image) = images.find(|image| stored.is_for(image) && given.is_for(image)) else {
             continue;
         };
-        // No registry is asked for an image that was built or loaded here.
+        // No registry is asked for an image that was built or loaded here, and that nobody could push.
         let tag = name_and_digest(&image).0;
-        if call.backend.image_own(tag).await.is_some() || call.lookup(tag, None).await.is_err() {
+        let is_only_here = !tag.contains('/') && call.backend.image_own(tag).await.is_some();
+        if is_only_here || call.lookup(tag, None).await.is_err() {
             continue;
         }
 

@@ -160,7 +160,7 @@ pub async fn create(mut call: Call) -> Answer {
     warnings.extend(Box::pin(logins::drop_refused(&call, &view, &mut request)).await);
     Box::pin(rebuilt::keep_running(&call, &view, &mut request)).await;
     warnings.extend(images::pin(&call, &view, &mut request, &mut doubts).await?);
-    mounts::pin(&call, &view, &mut request).await;
+    warnings.extend(mounts::pin(&call, &view, &mut request).await);
     let hints = images::hints(&call, &view, &request, &mut doubts).await;
     if let Some(doubt) =
         (doubts.first()).filter(|_| call.user.as_ref().is_some_and(|it| it.is_source()))

@@ -2,7 +2,7 @@
 //!
 //! Invariant: as for a service's own image, a tag that it has already is not looked up again unless the user asks.
 
-use super::images::auth;
+use super::images;
 use crate::call::Call;
 use crate::routes::ownership::look_up_image;
 use crate::routes::service_images::{Admission, add_digest};
@@ -13,7 +13,9 @@ use wsw_api::reference::{is_digest, name_and_digest};
 use wsw_engine_types::release::ReleaseRequest;
 use wsw_planner::Store;
 
-pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest) {
+/// Returns warnings.
+pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest) -> Vec<String> {
+    let mut warnings = Vec::new();
     let admission = Admission::new(call, view, &call.name);
     // A dry run comes before the builds, and no registry is to be asked for their images.
     let unbuilt = request.services().iter().filter(|it| it.unbuilt());
@@ -25,16 +27,11 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
     };
 
     for service in request.services.iter_mut().flatten() {
-        let (name, pulls) = (service.spec().name(), service.pull());
-        let current = view.service_by_name(name).map(|it| &it.spec);
+        let (name, pulls) = (service.spec().name().to_owned(), service.pull());
+        let current = view.service_by_name(&name).map(|it| &it.spec);
         let running = current.map(|it| host_labels::images(&it.task.container));
-        let (login, known) = match &admission {
-            Some(user) => (
-                user.login(name, auth(service)),
-                current.map(|it| user.known(it)),
-            ),
-            None => (auth(service), None),
-        };
+        let login = images::login(call, view, service);
+        let known = (admission.as_ref().zip(current)).map(|(user, spec)| user.known(spec));
         let known = known.unwrap_or_default();
         let lacks_digest = |tag: &String| {
             !tag.contains('@')
@@ -59,10 +56,19 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
 
             let mut found = call.backend.image_own(&tag).await;
             if found.is_none() && (pulls || kept.is_none()) && !may_be_unbuilt(&tag) {
-                found = look_up_image(call, &tag, login.clone()).await.ok();
+                match look_up_image(call, &tag, login.clone()).await {
+                    Ok(image) => found = Some(image),
+                    Err(error) if kept.is_some() => warnings.push(format!(
+                        "service {name} keeps the image that it mounts: {error}"
+                    )),
+                    Err(error) => warnings.push(format!(
+                        "each node has to find an image by its name: {error}"
+                    )),
+                }
             }
             let digest = found.map(|it| it.digest).or(kept);
             add_digest(value, &tag, digest.filter(|it| !it.is_empty()));
         }
     }
+    warnings
 }

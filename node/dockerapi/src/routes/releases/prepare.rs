@@ -67,7 +67,7 @@ pub async fn prepare(mut call: Call) -> Answer {
     let number = release::next_number(&view, &call.name)?;
     let mut warnings = images::add_project_files(&view, &mut request);
     warnings.extend(images::pin(&call, &view, &mut request, &mut Vec::new()).await?);
-    mounts::pin(&call, &view, &mut request).await;
+    warnings.extend(mounts::pin(&call, &view, &mut request).await);
 
     let parts = request.services().iter().map(|it| {
         part(&call.name, it).map_err(|error| trial::of("service", it.spec().name(), error))
