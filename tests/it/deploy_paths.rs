@@ -119,6 +119,11 @@ fn first_deployment_fills_and_later_ones_leave_alone(kind: Kind) {
     );
 }
 
+/// Deploys although data moves to another target, or is left behind.
+fn force(project: &Project, node: &Node) -> Run {
+    run(&mut project.over_ssh(node, "--yes --force"))
+}
+
 fn path_keeps_its_volume_when_others_come_and_go(kind: Kind) {
     let cluster = swarm(kind);
     let node = &cluster.manager;
@@ -138,7 +143,7 @@ fn path_keeps_its_volume_when_others_come_and_go(kind: Kind) {
         "./all:/all",
         &["/all/rows/log", "/all/files/log"],
     ));
-    deploy(&project, node).ok();
+    force(&project, node).ok();
     let files = node.volume(&volume(node, "app_all-")).join("files/log");
     wait_content(&rows, "ab");
     wait_content(&files, "b");
@@ -149,7 +154,7 @@ fn path_keeps_its_volume_when_others_come_and_go(kind: Kind) {
     wait_content(&files, "bb");
 
     project.compose(&file("c", "./all/files:/files", &["/files/log"]));
-    deploy(&project, node).ok();
+    force(&project, node).ok();
     wait_content(&files, "bbc");
 }
 
@@ -179,7 +184,7 @@ mod long {
         let command = refused.split('`').nth(1).expect("the error has a command");
         node.line(&command.replace("wsw ", "").replace("NODE", "self"))
             .ok();
-        deploy(&on_laptop, node).ok();
+        force(&on_laptop, node).ok();
         wait_content(&node.volume(&volume(node, "app_data-")).join("log"), "aa");
     }
 
