@@ -34,6 +34,10 @@ fn service_gets_the_image_that_another_one_builds() {
             .ok()
     };
 
+    project.write("page", "none");
+    let warnings = run(&mut project.command(&site, "--dry-run")).err;
+    assert!(!warnings.contains("to find site"), "{warnings}");
+
     for (page, arguments) in [
         ("one", ""),
         ("two", ""),

@@ -9,7 +9,7 @@ use crate::routes::service_images::{Admission, add_digest};
 use std::collections::BTreeSet;
 use wsw_api::access::Name;
 use wsw_api::host_labels;
-use wsw_api::reference::{is_digest, name_and_digest};
+use wsw_api::reference::{is_digest, name_and_digest, with_tag};
 use wsw_engine_types::release::ReleaseRequest;
 use wsw_planner::Store;
 
@@ -20,10 +20,10 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
     // A dry run comes before the builds, and no registry is to be asked for their images.
     let unbuilt = request.services().iter().filter(|it| it.unbuilt());
     let unbuilt =
-        BTreeSet::from_iter(unbuilt.map(|it| it.spec().task().container().image().to_owned()));
+        BTreeSet::from_iter(unbuilt.map(|it| with_tag(it.spec().task().container().image())));
     let may_be_unbuilt = |tag: &str| {
         call.query.flag("dryRun")
-            && (unbuilt.contains(tag) || Name::of_image(tag).has_prefix(&call.name))
+            && (unbuilt.contains(&with_tag(tag)) || Name::of_image(tag).has_prefix(&call.name))
     };
 
     for service in request.services.iter_mut().flatten() {
@@ -62,7 +62,7 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
                         "service {name} keeps the image that it mounts: {error}"
                     )),
                     Err(error) => warnings.push(format!(
-                        "each node has to find an image by its name: {error}"
+                        "service {name}: each node has to find {tag} by its name: {error}"
                     )),
                 }
             }
