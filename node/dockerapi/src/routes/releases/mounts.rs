@@ -9,7 +9,7 @@ use crate::routes::service_images::{Admission, add_digest};
 use std::collections::BTreeSet;
 use wsw_api::access::Name;
 use wsw_api::host_labels;
-use wsw_api::reference::{is_digest, name_and_digest, with_tag};
+use wsw_api::reference::{familiar, is_digest, name_and_digest, with_tag};
 use wsw_engine_types::release::ReleaseRequest;
 use wsw_planner::Store;
 
@@ -19,11 +19,13 @@ pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest)
     let admission = Admission::new(call, view, &call.name);
     // A dry run comes before the builds, and no registry is to be asked for their images.
     let unbuilt = request.services().iter().filter(|it| it.unbuilt());
-    let unbuilt =
-        BTreeSet::from_iter(unbuilt.map(|it| with_tag(it.spec().task().container().image())));
+    let unbuilt = BTreeSet::from_iter(
+        unbuilt.map(|it| with_tag(familiar(it.spec().task().container().image()))),
+    );
     let may_be_unbuilt = |tag: &str| {
         call.query.flag("dryRun")
-            && (unbuilt.contains(&with_tag(tag)) || Name::of_image(tag).has_prefix(&call.name))
+            && (unbuilt.contains(&with_tag(familiar(tag)))
+                || Name::of_image(tag).has_prefix(&call.name))
     };
 
     for service in request.services.iter_mut().flatten() {
