@@ -43,6 +43,7 @@ fn every_kind_has_a_test() {
         include_str!("alerts.rs"),
         include_str!("front_door/addresses.rs"),
         include_str!("recovery.rs"),
+        include_str!("recovery/long.rs"),
         include_str!("strict/sources.rs"),
         include_str!("strict/followed_tags.rs"),
         include_str!("strict/failover/leases.rs"),
