@@ -123,7 +123,7 @@ pub(super) fn handle(
     Ok(set(stack, Some(source)))
 }
 
-/// Refuses a change that would deploy the very commit again which a user has rolled back or cancelled.
+/// Refuses a change that would redeploy a commit that a user has rolled back or cancelled.
 fn check_not_rolled_back(view: &Store, source: &Source) -> Result<()> {
     let stack = &source.stack;
     let Some(attempt) = source.attempt.as_ref().filter(|_| !source.is_paused) else {
@@ -139,7 +139,7 @@ fn check_not_rolled_back(view: &Store, source: &Source) -> Result<()> {
     let is_cancelled = own.is_some_and(|it| it.is_cancelled());
     let running = view.running_release(stack).map(|it| &it.head);
 
-    // The rollback of a variable stays on its commit.
+    // A rollback that only took a variable back has the same commit, and blocks nothing.
     let is_other = |commit: &str| commit.is_empty() || !attempt.commit.starts_with(commit);
     let chosen = rollback.or(running.filter(|_| is_cancelled));
     if !chosen.is_some_and(|it| is_other(&it.commit)) {

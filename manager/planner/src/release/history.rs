@@ -28,7 +28,7 @@ pub(super) fn trim(view: &Store, stack: &str, now: Time, due: &mut Due) {
             && (last.head.state == State::Complete || is_abandoned(last))
     });
     if !is_removed {
-        // Failed releases do not displace the one that the stack runs, nor repeated ones the one before it.
+        // Two releases stay at any age: the running one, and the last different one, which a rollback needs.
         let older = begun.len().saturating_sub(KEPT_RELEASES);
         let newest_first = begun.iter().copied().rev().filter(|_| older > 0);
         let mut complete = newest_first.filter(|it| it.head.state == State::Complete);

@@ -11,8 +11,8 @@ use wsw_api::registry::{MAX_REGISTRY_AUTH, RegistryAuth, ServiceAuth};
 use wsw_api::release::{Part, Step};
 use wsw_api::spec::ContainerSpec;
 
-/// Returns the change that gives the login of a release to a service that is unchanged or has gone back, if the login
-/// is new. It is no write to the service, which would run a job again.
+/// Returns the change that stores the new login of a release for a service that is unchanged or was rolled back.
+/// The service itself is not updated, because an update would run a job again.
 pub fn renewed_login(view: &Store, stack: &str, part: &Part) -> Option<Change> {
     let has_old_version = matches!(part.step, Step::Unchanged | Step::Reverted(_));
     let given = part.auth.clone().filter(|_| has_old_version)?;
@@ -28,8 +28,8 @@ pub fn renewed_login(view: &Store, stack: &str, part: &Part) -> Option<Change> {
     })
 }
 
-/// Returns the login that a service has stored for the images of a part, or else the part's own. A service that was
-/// removed takes that of another service of its stack in place of its own, which has not been renewed.
+/// Returns the newest known login for the images of a part. That is the service's stored login, or for a removed
+/// service the stored login of another service in its stack. The part's own login comes last, since it may have expired.
 pub fn latest_login(view: &Store, stack: &str, part: &Part) -> Option<RegistryAuth> {
     let container = &part.spec.as_ref()?.task.container;
     let stored = |service: &Arc<Service>| {

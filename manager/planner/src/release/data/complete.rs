@@ -50,7 +50,7 @@ pub fn complete(
     let service = view.service_by_name(&spec.annotations.name).map(|it| &**it);
     let current = service.map(|it| &*it.spec);
     let targets = anonymous(spec, current, hints);
-    // A service of an earlier version is restarted only for files that its next task would lose, and that can be kept.
+    // An unchanged service is restarted only to keep anonymous volumes that its next task would lose.
     let can_adopt = |service: &Service| {
         !targets.is_empty() && !spec.mode.is_job() && adopted(view, service).is_some()
     };

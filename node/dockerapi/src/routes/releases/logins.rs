@@ -8,8 +8,8 @@ use wsw_api::reference::name_and_digest;
 use wsw_engine_types::release::ReleaseRequest;
 use wsw_planner::Store;
 
-/// Takes the logins out of a request that would replace stored ones, and that their registries do not accept. Such a
-/// release would complete on the images that the nodes have, and a later pull would fail. Returns warnings.
+/// Drops each login of a request that would replace a stored login, unless its registry accepts it. Otherwise the
+/// release would complete on cached images, and a later pull would fail. Returns warnings.
 pub(super) async fn drop_refused(
     call: &Call,
     view: &Store,

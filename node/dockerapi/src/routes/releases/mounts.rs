@@ -1,6 +1,6 @@
 //! The digests of the images that the services of a release mount.
 //!
-//! Invariant: as for a service's own image, a tag that it has already is not looked up again unless the user asks.
+//! Invariant: a tag that a service mounts already is looked up again only with `--pull`, like its own image.
 
 use super::images;
 use crate::call::Call;
@@ -13,7 +13,7 @@ use wsw_api::reference::{familiar, is_digest, name_and_digest, with_tag};
 use wsw_engine_types::release::ReleaseRequest;
 use wsw_planner::Store;
 
-/// Returns warnings.
+/// Adds a digest to each mounted tag. Returns a warning for each tag that cannot be looked up.
 pub(super) async fn pin(call: &Call, view: &Store, request: &mut ReleaseRequest) -> Vec<String> {
     let mut warnings = Vec::new();
     let admission = Admission::new(call, view, &call.name);

@@ -118,7 +118,7 @@ impl Trial {
         {
             trial.add_detail(name, format!("removed first, because {why}"));
         }
-        // The stored login goes with the service that is removed first.
+        // Removing a replaced service deletes its stored login, so the part carries the login over.
         for part in (trial.parts.iter_mut()).filter(|it| it.is_replaced && it.auth.is_none()) {
             Arc::make_mut(part).auth = release::latest_login(view, &call.name, part);
         }
