@@ -141,6 +141,8 @@ pub enum Feature {
     ProjectFiles,
     /// Single variables of sources, and the logs of their releases.
     SourceVariables,
+    /// Claims of anonymous volumes, the local data in the descriptions of nodes, and homes that are chosen after a restore.
+    UnnamedData,
     /// For tests: no version announces its level, unless a debug build is started with
     /// `WSW_FEATURE_LEVEL`.
     Test,
@@ -183,6 +185,7 @@ impl Feature {
             | Self::FetchAhead
             | Self::ProjectFiles
             | Self::SourceVariables
+            | Self::UnnamedData
             | Self::BoundCredentials
             | Self::RepositoryKeys
             | Self::Suspensions => 13,

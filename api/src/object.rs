@@ -153,6 +153,9 @@ pub struct NodeDescription {
     /// below the level of [`Feature::FrontDoor`](crate::feature::Feature::FrontDoor).
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub floating: Vec<(std::net::IpAddr, crate::floating::Standing)>,
+    /// Stored from the level of [`Feature::UnnamedData`](crate::feature::Feature::UnnamedData) on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub local_data: Vec<crate::volume::data::LocalData>,
 }
 
 /// Reachability of a node for the leader.

@@ -106,6 +106,8 @@ pub enum WorkerFrame {
     /// Answers to [`Assignments::fetches`]. From the level of
     /// [`Feature::FetchAhead`](crate::feature::Feature::FetchAhead) on.
     Fetches(Vec<(FetchKey, FetchProgress)>),
+    /// Sent just before the statuses of their tasks, if these have an [origin](AssignedTask::origin).
+    Anonymous(Vec<crate::volume::AnonymousVolume>),
 }
 
 /// Frame of the leader.
@@ -305,6 +307,9 @@ pub struct AssignedTask {
     /// TCP ports to which routes lead now, for a task on the network `host`. None from a leader of version 0.4.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub routed_ports: Option<Vec<u16>>,
+    /// The task whose anonymous volumes it gets, which may be itself. None if they end with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<TaskId>,
 }
 
 /// Nodes with tasks of a service that publishes ports.

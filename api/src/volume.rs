@@ -3,6 +3,7 @@
 //! Owns: the shapes. `claim` has what the cluster knows of a volume, `settings` its labels,
 //! and `copies` the rules for a disk that differs from the claims.
 
+mod anonymous;
 mod backup;
 mod claim;
 mod copies;
@@ -15,6 +16,7 @@ pub mod settings;
 mod standby;
 pub mod transfer;
 
+pub use anonymous::{AnonymousVolume, SlotOfVolume};
 pub use backup::{
     Backup, BackupProgress, Backups, CANCELLED, Hook, HookTasks, Repository, STATE_REPOSITORY,
     Snapshot, SwarmBackups, credentials, has_s3_keys, is_credential,
@@ -37,6 +39,8 @@ pub const NAMED: &str = "wsw.anonymous";
 /// Label of a volume that was created without a name: by default `volume prune` removes only these.
 /// Docker's.
 pub const ANONYMOUS: &str = "com.docker.volume.anonymous";
+/// Label with the task that a volume is named after. Without a claim the volume is removed with this task.
+pub const OWNER: &str = "wsw.task";
 
 /// Label of a volume whose own labels and options cannot be read. `volume prune` leaves it alone.
 pub const DAMAGED: &str = "wsw.damaged";

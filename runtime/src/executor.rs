@@ -69,6 +69,8 @@ pub struct TaskRequest {
     pub has_grants: bool,
     /// It is a step of a build for a stack with grants, and so is isolated like the stack's tasks.
     pub builds_for_stack: bool,
+    /// The task whose anonymous volumes it gets, if they outlast their task.
+    pub origin: Option<TaskId>,
     /// Set for a standalone container.
     pub standalone: Option<Arc<Standalone>>,
 }

@@ -162,6 +162,7 @@ pub(crate) mod tests {
             blocks_metadata: false,
             has_grants: false,
             builds_for_stack: false,
+            origin: None,
             networks: Vec::new(),
             standalone: None,
         }

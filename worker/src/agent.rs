@@ -28,6 +28,7 @@ use wsw_api::object::NodeDescription;
 use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
 use wsw_api::trust::Issuer;
 use wsw_api::volume::Survey;
+use wsw_api::volume::data::LocalData;
 use wsw_api::{NodeId, SessionId, TaskId};
 use wsw_ingress::floating::Standings;
 use wsw_ingress::gateway::{self, Gateway};
@@ -123,6 +124,7 @@ struct AgentLoop {
     problems: watch::Receiver<Arc<Vec<Problem>>>,
     gateway: watch::Receiver<gateway::Status>,
     standings: watch::Receiver<Standings>,
+    local_data: watch::Receiver<Vec<LocalData>>,
     disk_problem: Option<String>,
     publish_at: Option<Instant>,
     /// False only if no task publishes a port in host mode, or is on the network `host`.
@@ -156,6 +158,7 @@ enum Event {
     Problems,
     Gateway,
     Standings,
+    LocalData,
 }
 
 impl Agent {
@@ -163,6 +166,8 @@ impl Agent {
     pub async fn run(self) {
         let next_session = Arc::clone(&self.next_session);
         let problems = self.ingress.problems();
+        let volumes = self.executor.volume_store();
+        let local_data = volumes.map_or_else(|| watch::channel(Vec::new()).1, |it| it.local_data());
         let mut run = AgentLoop {
             gateway: self.gateway.status(),
             standings: self.gateway.floating.standings(),
@@ -170,6 +175,7 @@ impl Agent {
             link: None,
             batch: MAX_STATUSES,
             problems,
+            local_data,
             disk_problem: None,
             publish_at: None,
             has_host_ports: true,
@@ -230,6 +236,7 @@ impl AgentLoop {
             problems,
             gateway,
             standings,
+            local_data,
             publish_at,
             offline_at,
             ..
@@ -280,6 +287,7 @@ impl AgentLoop {
             Ok(()) = problems.changed() => Event::Problems,
             Ok(()) = gateway.changed() => Event::Gateway,
             Ok(()) = standings.changed() => Event::Standings,
+            Ok(()) = local_data.changed() => Event::LocalData,
         }
     }
 
@@ -310,7 +318,7 @@ impl AgentLoop {
             Event::Volumes => self.report_volumes(),
             Event::Problems => self.problems(),
             Event::Gateway => self.report_gateway(),
-            Event::Standings => self.describe(),
+            Event::Standings | Event::LocalData => self.describe(),
             // Handled by the caller, because it may stop the loop.
             Event::Command(_) => {}
         }
@@ -376,7 +384,9 @@ impl AgentLoop {
             return;
         };
         let description = Arc::clone(&self.agent.description.borrow());
-        if let Some(frame) = link.session.next(&self.agent.board, &description) {
+        let unclaimed = |rows: &[_]| self.agent.tasks.unclaimed_volumes(rows);
+        let frame = (link.session).next_with_volumes(&self.agent.board, &description, unclaimed);
+        if let Some(frame) = frame {
             if let WorkerFrame::Statuses { .. } = &frame {
                 link.next_statuses = Instant::now() + STATUS_INTERVAL;
             }

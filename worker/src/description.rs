@@ -47,6 +47,9 @@ pub fn describe_node(
     for lack in &capabilities.lacks {
         description.announce(lack);
     }
+    if let Some(volumes) = executor.volume_store() {
+        description.local_data = volumes.local_data().borrow().clone();
+    }
     description.problems.extend(problems);
     description
 }

@@ -15,12 +15,13 @@
 use crate::board::Board;
 use std::sync::Arc;
 use std::time::Duration;
+use wsw_api::TaskStatus;
 use wsw_api::automation::Load;
 use wsw_api::feature::Feature;
 use wsw_api::object::NodeDescription;
 use wsw_api::session::chunks::HeldChunks;
 use wsw_api::session::{Assignments, MAX_STATUSES, ManagerFrame, WorkerFrame};
-use wsw_api::volume::{StrayCopy, Survey, VolumeReport};
+use wsw_api::volume::{AnonymousVolume, StrayCopy, Survey, VolumeReport};
 use wsw_api::{NodeId, ServiceId, SessionId, TaskId, Time};
 
 /// Maximum number of tasks in a set of assignments that is split over several frames.
@@ -63,6 +64,8 @@ pub struct Session {
     /// Reports about volumes that are not sent yet.
     volumes: Vec<VolumeReport>,
     strays: Option<Vec<StrayCopy>>,
+    /// Statuses that follow the report of their tasks' volumes.
+    postponed: Option<WorkerFrame>,
     /// Index of the challenges that the gateway has, if the leader has not heard of it.
     confirmed: Option<u64>,
     describe: bool,
@@ -91,6 +94,7 @@ impl Session {
             level: 0,
             volumes: Vec::new(),
             strays: None,
+            postponed: None,
             confirmed: None,
             describe: false,
             heartbeat: false,
@@ -149,6 +153,7 @@ impl Session {
                     || self.confirmed.is_some()
                     || !self.volumes.is_empty()
                     || self.strays.is_some()
+                    || self.postponed.is_some()
                     || (!paused && self.has_statuses(board))
                     || (self.knows(Feature::FetchAhead) && board.fetches.has_answers())
                     || (self.knows(Feature::Delivery)
@@ -162,7 +167,32 @@ impl Session {
         self.period.is_some() && self.in_flight.is_none() && board.has_pending()
     }
 
-    /// Returns the next frame to send.
+    /// Returns the next frame. Statuses wait for a report of the anonymous volumes that `unclaimed` finds for them.
+    pub fn next_with_volumes(
+        &mut self,
+        board: &Board,
+        description: &Arc<NodeDescription>,
+        unclaimed: impl FnOnce(&[(TaskId, TaskStatus)]) -> Vec<AnonymousVolume>,
+    ) -> Option<WorkerFrame> {
+        if let Some(statuses) = self.postponed.take() {
+            return Some(statuses);
+        }
+        let frame = self.next(board, description)?;
+        let volumes = match &frame {
+            WorkerFrame::Statuses { rows, .. } if self.knows(Feature::UnnamedData) => {
+                unclaimed(rows)
+            }
+            _ => Vec::new(),
+        };
+        if volumes.is_empty() {
+            return Some(frame);
+        }
+
+        self.postponed = Some(frame);
+        Some(WorkerFrame::Anonymous(volumes))
+    }
+
+    /// Returns the next frame of the session itself.
     pub fn next(
         &mut self,
         board: &Board,

@@ -165,8 +165,14 @@ impl Set {
                     known.addresses = task.addresses;
                 }
                 let is_guarded = task.has_grants && !known.has_grants;
+                // It may be prepared already, with volumes of its own.
+                let is_first_of_slot = known.origin.is_none() && task.origin.is_some();
+                if is_first_of_slot {
+                    known.origin = Some(id);
+                }
                 if is_moved
                     || is_guarded
+                    || is_first_of_slot
                     || task.desired > known.desired
                     || task.offline != known.offline
                     || task.routed_ports != known.routed_ports

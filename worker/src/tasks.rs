@@ -31,6 +31,7 @@ use tokio::task::JoinSet;
 use wsw_api::session::chunks::HeldChunks;
 use wsw_api::session::tables::TableRows;
 use wsw_api::session::{AssignedTask, Assignments};
+use wsw_api::volume::AnonymousVolume;
 use wsw_api::{DesiredState, NodeId, TaskId, TaskState, TaskStatus};
 use wsw_ingress::Networks;
 use wsw_ingress::ports;
@@ -198,7 +199,18 @@ impl Tasks {
             let ids: Vec<TaskId> = ahead.map(|task| task.id).collect();
             self.board.requeue(ids);
         }
+        let keeping = frame
+            .tasks
+            .iter()
+            .filter(|it| it.origin.is_some())
+            .map(|it| it.id);
+        let mut keeping = Vec::from_iter(keeping.filter(|id| self.set.tasks.contains_key(id)));
         let mut change = self.set.apply(frame);
+        // Their service may have begun to keep its anonymous volumes, which are reported with a status.
+        keeping.retain(|id| !self.unclaimed_of(*id).is_empty());
+        if !keeping.is_empty() {
+            self.board.requeue(keeping);
+        }
         // Stops come first: a task that starts has to see those that it must wait for.
         let is_wanted = |id: &&TaskId| {
             self.set
@@ -293,6 +305,23 @@ impl Tasks {
         let has_exited = !row.status.state.is_live();
         entry.task.desired > assigned.desired
             || (has_exited && assigned.desired == DesiredState::Running)
+    }
+
+    /// Returns the anonymous volumes that the leader has to claim before it acts on these statuses.
+    pub fn unclaimed_volumes(&self, rows: &[(TaskId, TaskStatus)]) -> Vec<AnonymousVolume> {
+        let may_have_written = |status: &TaskStatus| {
+            use TaskState::{Failed, Running, Starting};
+            status.exit_code.is_some() || matches!(status.state, Starting | Running | Failed)
+        };
+        let started = rows.iter().filter(|(_, status)| may_have_written(status));
+        started.flat_map(|(id, _)| self.unclaimed_of(*id)).collect()
+    }
+
+    fn unclaimed_of(&self, id: TaskId) -> Vec<AnonymousVolume> {
+        let origin = self.set.tasks.get(&id).and_then(|entry| entry.task.origin);
+        let found =
+            origin.and_then(|origin| Some(self.executor.volume_store()?.unclaimed_of(id, origin)));
+        found.unwrap_or_default()
     }
 
     fn update_target(&self, id: TaskId) {

@@ -1,7 +1,7 @@
 //! Tasks of this node that use data, and the rule that keeps two of them from overlapping by accident.
 //!
-//! Invariant: no task starts on a claimed volume, or on any data of a service with the scope `cluster`,
-//! while a task that was told to stop can still write to it. No time limit applies.
+//! Invariant: no task starts on a claimed volume, on the data of its slot, or on any data of a service with the scope
+//! `cluster`, while a task that was told to stop can still write to it. No time limit applies.
 //! The node enforces this, and not the planner, because only the node knows every task that stops: also
 //! an unhealthy one, and one that the swarm has forgotten after a restore or a long outage.
 
@@ -10,11 +10,13 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Notify, watch};
-use wsw_api::TaskId;
 use wsw_api::volume::data::{self, Data, Use};
 use wsw_api::volume::settings;
+use wsw_api::{ServiceId, TaskId};
 use wsw_runtime::TaskRequest;
 use wsw_runtime::volumes::Volumes;
+
+const ANONYMOUS: &str = "its anonymous volumes";
 
 /// See the module's documentation.
 pub struct Writers {
@@ -29,6 +31,10 @@ struct User {
     /// None for a task whose assignment is lost: it may write to anything.
     uses: Option<Vec<Use>>,
     has_cluster_scope: bool,
+    /// The task whose anonymous volumes it has.
+    origin: TaskId,
+    /// None if the service calls its data a cache.
+    slot: Option<(ServiceId, u32)>,
     /// None once the node itself stops the task.
     target: Mutex<Option<watch::Receiver<Target>>>,
 }
@@ -56,22 +62,27 @@ impl Writers {
         })
     }
 
-    /// Registers a task, if it has data.
+    /// Registers a task. Even one without mounts may have the anonymous volumes of its image.
     pub fn add(
         self: &Arc<Self>,
         request: &TaskRequest,
         target: &watch::Receiver<Target>,
     ) -> Option<Access> {
         let (container, labels) = (&request.spec.container, &request.service_labels);
-        if data::uses(container, labels).is_empty() {
-            return None;
-        }
-        // A task whose placeholders are wrong is rejected by its executor.
         let fields = request.fields();
+        let mut uses = data::uses(container, labels);
+        if !uses.is_empty() {
+            // A task whose placeholders are wrong is rejected by its executor.
+            uses = data::uses(&container.expanded(&fields).ok()?, labels);
+        }
+
         let user = User {
             name: fields.task_name(),
-            uses: Some(data::uses(&container.expanded(&fields).ok()?, labels)),
+            uses: Some(uses),
             has_cluster_scope: settings::has_one_home([labels]),
+            origin: request.origin.unwrap_or(request.task),
+            slot: Some((request.service, request.slot))
+                .filter(|_| !settings::is_per_node([labels])),
             target: Mutex::new(Some(target.clone())),
         };
         Some(self.insert(request.task, user))
@@ -83,6 +94,8 @@ impl Writers {
             name: task.to_string(),
             uses: None,
             has_cluster_scope: false,
+            origin: task,
+            slot: None,
             target: Mutex::new(None),
         };
         self.insert(task, user)
@@ -114,7 +127,9 @@ impl Access {
 
     /// Returns the reason why the task must not start now.
     pub fn obstacle(&self) -> Option<String> {
-        let own = self.user.uses.as_deref()?;
+        let inherits = self.user.origin != self.task;
+        let has_data = |own: &&[Use]| !own.is_empty() || inherits;
+        let own = self.user.uses.as_deref().filter(has_data)?;
         let stopping: Vec<Arc<User>> = (self.writers.tasks.lock().iter())
             .filter(|(task, user)| **task != self.task && user.is_stopping())
             .map(|(_, user)| Arc::clone(user))
@@ -123,12 +138,15 @@ impl Access {
             let is_guarded = |data: &&Data| {
                 self.user.has_cluster_scope
                     || other.has_cluster_scope
+                    || (self.user.slot.is_some() && self.user.slot == other.slot)
                     || self.writers.is_claimed(data)
             };
             let data = match &other.uses {
-                Some(uses) => data::contested(own, uses).find(is_guarded),
-                None => own.iter().map(|it| &it.data).find(is_guarded),
-            }?;
+                Some(_) if other.origin == self.user.origin => ANONYMOUS.to_owned(),
+                None if inherits => ANONYMOUS.to_owned(),
+                Some(uses) => data::contested(own, uses).find(is_guarded)?.to_string(),
+                None => (own.iter().map(|it| &it.data).find(is_guarded))?.to_string(),
+            };
             let name = &other.name;
             Some(format!(
                 "waiting for the exit of task {name}, which can still write to {data}"

@@ -12,7 +12,7 @@
 
 use super::lease::Request;
 use super::{BackupProgress, Backups, Failure, Move, MovePhase, MoveProgress, Repository};
-use super::{Replication, StandbyProgress};
+use super::{Replication, SlotOfVolume, StandbyProgress};
 use crate::id::{JobId, NodeId, VolumeId};
 use serde::{Deserialize, Serialize};
 
@@ -94,6 +94,12 @@ pub struct VolumeClaim {
     /// Set if its files are in a directory of the node instead of a volume. Only backups concern such a claim.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<Box<ClaimedPath>>,
+    /// Set for an anonymous volume, which no spec names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anonymous: Option<Box<SlotOfVolume>>,
+    /// A person has chosen its home since the swarm was restored, so it waits for no other node's copy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_chosen: bool,
 }
 
 /// Source of a bind mount that is backed up.
@@ -121,6 +127,8 @@ impl VolumeClaim {
             is_arriving: false,
             restored_over: 0,
             path: None,
+            anonymous: None,
+            is_chosen: false,
         }
     }
 

@@ -77,7 +77,8 @@ install_files() { # SHA256
   # Nothing is replaced by a binary that does not run here.
   /usr/bin/wsw.new --version
   mv /usr/bin/wsw.new /usr/bin/wsw
-  install -m 644 wsw.service wsw.socket wsw-docker.socket /etc/systemd/system/
+  # A unit that differs stays as a numbered copy, which systemd ignores.
+  install -C --backup=numbered -m 644 wsw.service wsw.socket wsw-docker.socket /etc/systemd/system/
   install -D -m 644 wsw.sysusers /etc/sysusers.d/wsw.conf
   systemd-sysusers
   systemctl daemon-reload

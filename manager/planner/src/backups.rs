@@ -70,6 +70,16 @@ pub fn unsaved_paths(view: &Store) -> BTreeSet<String> {
     services.flat_map(unsaved).collect()
 }
 
+/// Returns a digest (FNV-1a) of the copies that the claims name, with their nodes.
+pub fn homes(view: &Store) -> u64 {
+    let known = view
+        .volume_claims()
+        .filter(|it| it.has_data() && view.knows(Feature::SafeBackups));
+    let texts = known.map(|it| format!("{} {} {}", it.copy.volume, it.copy.epoch, it.node));
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
+    texts.fold(0, |hash, text| text.bytes().fold(hash, step))
+}
+
 /// A claimed volume with a schedule or a repository.
 pub struct Configured<'a> {
     pub(crate) claim: &'a VolumeClaim,

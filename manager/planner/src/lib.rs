@@ -18,6 +18,7 @@
 pub mod access;
 mod agenda;
 pub mod alerts;
+mod anonymous;
 pub mod autoscale;
 pub mod backup_keys;
 pub mod backups;
@@ -43,6 +44,7 @@ pub mod job_call;
 mod joins;
 mod kept;
 pub mod keyvalue;
+mod local_data;
 pub mod membership;
 mod mint;
 pub mod plan;

@@ -1,7 +1,7 @@
 //! The first changes of a swarm that is restored from a backup.
 //!
 //! Invariant: its claims may be older than the disks, so no task starts on a claimed volume before each
-//! node has reported its copies or is down.
+//! node has reported its copies or is removed, unless a person chooses the volume's home.
 
 use crate::store::places::FOUND_PATHS;
 use crate::{Store, backup_keys, backups, volumes};
@@ -64,8 +64,10 @@ pub fn first_changes(store: &Store, manager: NodeId) -> Vec<Change> {
     let alerts: Vec<_> = store.alerts().keys().map(|it| (it.clone(), None)).collect();
     changes.extend((!alerts.is_empty()).then_some(Change::SetAlerts(alerts)));
     // A home may have given up its protection since the backup. In round 0 it has to ask the leader again.
-    for claim in store.replicated_volumes() {
+    let chosen = store.volume_claims().filter(|claim| claim.is_chosen);
+    for claim in store.replicated_volumes().chain(chosen) {
         let mut claim = VolumeClaim::clone(claim);
+        claim.is_chosen = false;
         claim.replication.protection = Default::default();
         changes.push(Change::PutVolumeClaim(Arc::new(claim)));
     }
@@ -121,12 +123,20 @@ impl Recovery {
                 id: node.id,
                 status,
             });
+            // Its services start on this node, which waits for the files of their paths.
+            if !node.description.local_data.is_empty() {
+                let mut description = node.description.clone();
+                Arc::make_mut(&mut description).local_data.clear();
+                let id = node.id;
+                changes.push(Change::NodeDescription { id, description });
+            }
             changes.extend(self.is_copy.then_some(Change::RemoveNode(node.id)));
         }
         for claim in store.volume_claims() {
             let is_there = self.survivors.contains(&claim.node)
                 || (claim.node == manager && self.volumes.contains(&claim.name));
             let mut new = VolumeClaim::clone(claim);
+            new.is_chosen = false;
             new.backups.running = None;
             new.replication.protection = Default::default();
             // The time without a swarm has missed no backup.

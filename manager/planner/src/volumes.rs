@@ -4,14 +4,13 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::{Store, access, kept, strays};
+use crate::{Store, access, anonymous, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::{Kind, Name};
 use wsw_api::api_socket::DOCKER_PATHS;
 use wsw_api::feature::Feature;
 use wsw_api::host_labels;
-use wsw_api::image::Image;
 use wsw_api::labels;
 use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
@@ -57,7 +56,7 @@ impl<'a> Mounted<'a> {
             service,
             template: view.template(&service.id, version)?,
         };
-        let has_any = mounted.sources().next().is_some();
+        let has_any = mounted.sources().next().is_some() || mounted.has_anonymous();
         (has_any && !service.spec.mode.is_global() && view.claims_volumes()).then_some(mounted)
     }
 
@@ -77,12 +76,17 @@ impl<'a> Mounted<'a> {
             (mount.source.as_str(), !mount.read_only, own)
         });
         let stores = labels::volumes(&container.labels).map(|(_, name)| (name, true, None));
+        // A store of which each node had its own would give wrong results.
+        let is_store = move |name| {
+            labels::volumes(&container.labels).any(|(_, own)| own == name)
+                && self.view.knows(Feature::UnnamedData)
+        };
         mounts.chain(stores).filter_map(move |(name, writes, own)| {
             let places = || own.into_iter().chain([labels]);
             (!settings::is_per_node(places())).then(|| Source {
                 name,
                 writes,
-                has_one_home: settings::has_one_home(places())
+                has_one_home: (settings::has_one_home(places()) || is_store(name))
                     && self.view.knows(Feature::KeptData),
             })
         })
@@ -105,11 +109,23 @@ impl<'a> Mounted<'a> {
 
     /// True if slots have volumes of their own.
     pub(crate) fn has_slot_volumes(self) -> bool {
-        self.sources().any(|source| self.is_per_slot(source, 1))
+        self.has_anonymous() || self.sources().any(|source| self.is_per_slot(source, 1))
+    }
+
+    fn has_anonymous(self) -> bool {
+        let mut all = anonymous::claims(self.view, self.service, None);
+        all.next().is_some()
     }
 
     /// Names of a slot's volumes.
     pub fn names(self, slot: u32) -> impl Iterator<Item = String> {
+        let anonymous = anonymous::claims(self.view, self.service, Some(slot));
+        self.named(slot)
+            .chain(anonymous.map(|claim| claim.name.clone()))
+    }
+
+    /// Those of them that the template names.
+    pub(crate) fn named(self, slot: u32) -> impl Iterator<Item = String> {
         self.sources()
             .filter_map(move |source| self.name(source, slot))
     }
@@ -166,7 +182,7 @@ impl<'a> Mounted<'a> {
         let has_store = labels::volumes(&spec.task.container.labels)
             .next()
             .is_some();
-        (has_store && settings::moves_on_drain(around()))
+        ((has_store || self.has_anonymous()) && settings::moves_on_drain(around()))
             || mounts
                 .any(|mount| settings::moves_on_drain(mount.labels().into_iter().chain(around())))
     }
@@ -192,14 +208,17 @@ impl<'a> Mounted<'a> {
         slot: u32,
     ) -> impl Iterator<Item = (&'a Arc<VolumeClaim>, Vec<&'a labels::Labels>)> {
         let spec = &self.service.spec;
-        self.sources().filter_map(move |source| {
+        let named = self.sources().filter_map(move |source| {
             let claim = self.view.volume_claim(&self.name(source, slot)?)?;
             let mut mounts = spec.task.container.mounts.iter();
             let own = mounts.find(|mount| mount.source == source.name);
             let places = own.and_then(Mount::labels).into_iter();
             let places: Vec<_> = places.chain([&spec.annotations.labels]).collect();
             claim.binds().then_some((claim, places))
-        })
+        });
+        let anonymous = anonymous::claims(self.view, self.service, Some(slot));
+        let anonymous = anonymous.filter(|claim| claim.binds());
+        named.chain(anonymous.map(|claim| (claim, vec![&spec.annotations.labels])))
     }
 
     /// Slots that have tasks, and the first one.
@@ -273,22 +292,6 @@ pub fn is_displaced(view: &Store, task: &Task) -> bool {
     })
 }
 
-/// Warns of the volumes that an image declares and that a service has no mount for.
-pub fn unkept(spec: &ServiceSpec, image: &Image) -> Vec<String> {
-    let is_meant = spec.mode.is_job() || settings::is_per_node([&spec.annotations.labels]);
-    let declared = image
-        .volumes
-        .iter()
-        .filter(|_| image.is_linux() && !is_meant);
-    let unmounted = declared.filter(|target| kept::mount_at(spec, target).is_none());
-    let warning = |target| {
-        format!(
-            "the image declares the volume {target}, and each new task starts with an empty one; mount a named volume there to keep its files"
-        )
-    };
-    unmounted.map(warning).collect()
-}
-
 /// Name of a node in messages.
 pub fn node_name(view: &Store, id: &NodeId) -> String {
     let hostname = view.node(id).map(|node| &node.description.hostname);
@@ -297,10 +300,18 @@ pub fn node_name(view: &Store, id: &NodeId) -> String {
 
 /// Returns the reason why a restored swarm cannot tell yet where a volume is.
 pub(crate) fn awaited(view: &Store, name: &str) -> Option<String> {
-    let node = node_name(view, view.awaited_nodes().get_min()?);
-    Some(format!(
+    let is_chosen = view.volume_claim(name).is_some_and(|claim| claim.is_chosen);
+    let id = view.awaited_nodes().get_min().filter(|_| !is_chosen)?;
+    let node = node_name(view, id);
+    let reason = format!(
         "the swarm was restored, and {node} has not said yet whether it has a newer copy of volume {name}"
-    ))
+    );
+    Some(match view.is_down(id) {
+        true => format!(
+            "{reason}; start that node or remove it, or choose the volume's home with `wsw volume claim`"
+        ),
+        false => reason,
+    })
 }
 
 /// Returns the reason why no task can start on a volume's home.
@@ -515,7 +526,7 @@ pub(crate) fn has_run(task: &Task) -> bool {
 }
 
 /// Task of a slot that has the newest data: the wanted one, or else the last one that ran.
-fn last_user(slot: &[&Arc<Task>]) -> Option<TaskId> {
+pub(crate) fn last_user(slot: &[&Arc<Task>]) -> Option<TaskId> {
     let users = slot.iter().filter(|task| {
         task.is_placed()
             && task.desired != DesiredState::Remove

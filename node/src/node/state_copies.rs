@@ -1,5 +1,5 @@
-//! The copies of the swarm's state that a manager keeps on its own disk: one of each day, and one when the last
-//! manager leaves.
+//! The copies of the swarm's state that a manager keeps on its own disk: one of each day, one after volumes have got
+//! other homes, and one when the last manager leaves.
 //!
 //! Invariant: no daily copy outlasts its node's role or the unlock key with which it was made. It has the swarm's keys.
 
@@ -17,16 +17,19 @@ use wsw_api::unlock::UnlockKey;
 use wsw_api::{Error, Result};
 use wsw_archive::files;
 use wsw_manager::Manager;
+use wsw_planner::backups;
 use wsw_settings::{STATE_COPIES, left_swarm};
 
 const DAYS_KEPT: usize = 7;
 /// Wait for the first copy, so that it does not compete with the start.
 const FIRST_DELAY: Duration = Duration::from_secs(60);
-const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Least pause between two looks at the state.
 const CHANGE_INTERVAL: Duration = Duration::from_secs(1);
 /// File among the daily copies with a digest of their unlock key.
 const SEAL: &str = "seal";
+/// The copy among them that knows the current homes of volumes.
+const LATEST: &str = "latest.backup";
 
 fn daily(data_root: &Path, cluster: ClusterId) -> PathBuf {
     data_root.join(STATE_COPIES).join(cluster.to_string())
@@ -59,7 +62,8 @@ fn seal(key: Option<&UnlockKey>) -> io::Result<Vec<u8>> {
 /// Deletes all but the latest copies. That of today stays, whatever dates a wrong clock has given to others.
 fn trim(directory: &Path, today: &Path) -> io::Result<()> {
     let all = fs::read_dir(directory)?.flatten().map(|it| it.path());
-    let mut others = Vec::from_iter(all.filter(|it| it != today && !it.ends_with(SEAL)));
+    let is_earlier = |it: &PathBuf| it != today && !it.ends_with(SEAL) && !it.ends_with(LATEST);
+    let mut others = Vec::from_iter(all.filter(is_earlier));
     others.sort();
     others
         .iter()
@@ -78,6 +82,7 @@ pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
     };
     let (mut applied, mut next, mut sealed_with) =
         (manager.applied(), Instant::now() + FIRST_DELAY, key());
+    let mut saved_homes = None;
     loop {
         tokio::select! {
             () = sleep_until(next) => next = Instant::now() + CHECK_INTERVAL,
@@ -90,19 +95,29 @@ pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
         }
         sealed_with = key();
         let Some(node) = node.upgrade() else { return };
-        if let Err(error) =
-            Box::pin(node.save_daily(manager.cluster_id(), sealed_with.as_ref())).await
-        {
-            tracing::warn!(
+        let homes = Some(backups::homes(&manager.store()));
+        let saving = node.save_daily(
+            manager.cluster_id(),
+            sealed_with.as_ref(),
+            homes != saved_homes,
+        );
+        match Box::pin(saving).await {
+            Ok(()) => saved_homes = homes,
+            Err(error) => tracing::warn!(
                 error = format!("{error:#}"),
                 "cannot save a copy of the state"
-            );
+            ),
         }
     }
 }
 
 impl Node {
-    async fn save_daily(&self, cluster: ClusterId, key: Option<&UnlockKey>) -> anyhow::Result<()> {
+    async fn save_daily(
+        &self,
+        cluster: ClusterId,
+        key: Option<&UnlockKey>,
+        has_new_homes: bool,
+    ) -> anyhow::Result<()> {
         let (directory, seal) = (daily(&self.paths.data_root, cluster), seal(key)?);
         if tokio::fs::read(directory.join(SEAL)).await.ok().as_ref() != Some(&seal) {
             remove(&self.paths.data_root, cluster);
@@ -111,14 +126,18 @@ impl Node {
         let date =
             (time::OffsetDateTime::UNIX_EPOCH + time::Duration::days(days.try_into()?)).date();
         let today = directory.join(format!("{date}.backup"));
-        if today.exists() {
+        let is_new_day = !today.exists();
+        if !is_new_day && !has_new_homes {
             return Ok(());
         }
 
         let state = self.backup().await?;
         let save = move || {
             write(&directory.join(SEAL), &seal)?;
-            write(&today, &state)?;
+            write(&directory.join(LATEST), &state)?;
+            if is_new_day {
+                write(&today, &state)?;
+            }
             trim(&directory, &today)
         };
         Ok(files::blocking(save).await??)

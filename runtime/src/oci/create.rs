@@ -237,7 +237,7 @@ fn make(
         cgroup: cgroup::task_path(&oci.tools, &record),
     };
     let spec = write_spec(oci, request, image, layers, parts)?;
-    let donated = mounts::to_donate(request.task, &listed);
+    let donated = mounts::to_donate(request, &listed);
     let mounts = spec.mounts().as_deref().unwrap_or_default();
     let process = spec.process().as_ref();
     let user = process.and_then(|process| exited_files::user(process.user()));

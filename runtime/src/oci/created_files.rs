@@ -123,7 +123,7 @@ fn build(
     // An unknown user is an error of the start, as with Docker.
     let user = users::find(&root, user, &container.groups).unwrap_or_default();
     let user = exited_files::user(&entries::user(&user));
-    let donated = mounts::to_donate(request.task, &listed);
+    let donated = mounts::to_donate(request, &listed);
     exited_files::note(&writable, &image.digest, &found, user, &bundle, donated)?;
     if !has_volumes && !is_temporary {
         exited_files::sync_note(&writable)?;

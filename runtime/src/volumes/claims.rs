@@ -106,7 +106,8 @@ impl Claims {
 
     /// True if this node is the volume's home, or the volume has the stamp of any claim.
     pub(super) fn has_or_had(&self, name: &str, meta: &Meta) -> bool {
-        meta.copy.is_some() || self.get(name).is_some_and(|claim| claim.binds())
+        let keeps = |claim: Arc<VolumeClaim>| claim.binds() || claim.anonymous.is_some();
+        meta.copy.is_some() || self.get(name).is_some_and(keeps)
     }
 
     pub(super) fn is_stray(&self, name: &str, stamp: CopyId) -> bool {

@@ -10,11 +10,13 @@
 //! `_data` are changed only by the removal, and replaced only as a whole.
 //! Never: mounts a volume into a task (`mounts`).
 
+mod anonymous;
 mod backups;
 mod claims;
 mod create;
 mod disk;
 mod external;
+mod homeless;
 pub(crate) mod kept_paths;
 mod moves;
 mod options;
@@ -36,13 +38,14 @@ mod users;
 mod watch;
 mod writers;
 
+pub use anonymous::own_name;
+pub(crate) use anonymous::{INHERITED, is_inheritable};
 pub use backups::{BackupJob, snapshots};
 pub use moves::Outgoing;
 pub use options::Kind;
 pub use plugin_api::Endpoint;
 pub use restic::{CheckedSnapshot, Restic};
 pub use standby::{Duty, Fence, Refusal};
-pub use usage::own_name;
 pub use watch::{Change, Watch};
 pub use writers::{Writer, Writers};
 
@@ -219,7 +222,7 @@ impl Volumes {
             options,
             mountpoint: self.data(name),
             users: state.users.of(name),
-            is_claimed: state.claims.has_or_had(name, meta),
+            is_claimed: state.claims.has_or_had(name, meta) || meta.labels.contains_key(INHERITED),
         }
     }
 

@@ -17,7 +17,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use wsw_api::volume::CopyState;
-use wsw_api::volume::data::Found;
+use wsw_api::volume::data::{Found, LocalData};
 use wsw_archive::mirror::{Pass, Receiver, Sender};
 use wsw_archive::proc_path;
 use wsw_archive::untrusted::open_granted;
@@ -150,6 +150,11 @@ impl Volumes {
     /// Returns the warnings about paths that lack the data of their running tasks.
     pub fn path_warnings(&self) -> Vec<wsw_api::problem::Warning> {
         self.kept.warnings()
+    }
+
+    /// Returns the paths and volumes that keep services on this node, whenever they change.
+    pub fn local_data(&self) -> tokio::sync::watch::Receiver<Vec<LocalData>> {
+        self.kept.summaries()
     }
 
     /// Returns the paths in which a stack has data that its next paths lack. Blocking.

@@ -104,6 +104,9 @@ impl Volumes {
     pub(super) fn reports(&self, extent: Extent) -> Vec<VolumeReport> {
         self.forget_ended_claims();
         let mut claims = self.lock().claims.all();
+        claims
+            .iter()
+            .for_each(|claim| self.remove_empty_orphan(claim));
         claims.retain(|claim| extent == Extent::All || !self.lock().is_settled(claim));
         let reports = claims.iter().filter_map(|claim| {
             let found = self.inspect(&mut self.lock(), &claim.name);

@@ -325,7 +325,7 @@ fn a_password_from_a_secret_reaches_the_mount_and_not_the_disk() {
         ..new("share")
     };
     let secrets = |name: &str| Ok(format!("word-of-{name}"));
-    let taken = volumes.take_with(TaskId::default(), ("/x", false), share, &secrets);
+    let taken = volumes.take_with(Default::default(), ("/x", false), share, &secrets);
     let (volume, Kind::External(mounted)) = taken.unwrap() else {
         panic!("it is on a server");
     };

@@ -3,9 +3,8 @@
 //! Owns: the moments at which a volume's file system is mounted and unmounted, and the removal of
 //! volumes that belong to one container.
 
-use super::{CLIENT_PATIENCE, Change, Kind, State, Volumes};
+use super::{CLIENT_PATIENCE, Change, Kind, State, Volumes, own_name};
 use crate::kernel;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
 use std::path::Path;
@@ -15,10 +14,8 @@ use wsw_api::mount::volume_name;
 use wsw_api::passwords::{self, Of, Secrets};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::standalone::Settings;
-use wsw_api::volume::{ANONYMOUS, NewVolume, Volume};
+use wsw_api::volume::{ANONYMOUS, NewVolume, OWNER, Volume};
 
-/// Label with the task that a volume was created for. The volume is removed with this task.
-const OWNER: &str = "wsw.task";
 /// Wait of a task for a server or device. After it the task shows why it waits, and tries again.
 const TASK_PATIENCE: Duration = Duration::from_secs(2);
 
@@ -41,23 +38,23 @@ impl Volumes {
         at: (&str, bool),
         new: NewVolume,
     ) -> Result<(Volume, Kind)> {
-        self.take_with(task, at, new, &passwords::no_secrets)
+        self.take_with((task, task), at, new, &passwords::no_secrets)
     }
 
     /// Returns the volume for a mount of a task and registers the use. A missing volume is created.
-    /// Without a name, the volume belongs to the task alone and is identified by `target`.
+    /// Without a name, the volume is the one that the task `origin` has at `target`.
     /// Only the result's [`Kind`] has the passwords from secrets. The volume keeps their names.
     pub(crate) fn take_with(
         &self,
-        task: TaskId,
+        (task, origin): (TaskId, TaskId),
         (target, read_only): (&str, bool),
         mut new: NewVolume,
         secrets: Secrets<'_>,
     ) -> Result<(Volume, Kind)> {
         if new.name.is_empty() {
-            new.name = own_name(task, target);
+            new.name = own_name(origin, target);
             new.labels.insert(ANONYMOUS.into(), String::new());
-            new.labels.insert(OWNER.into(), task.to_string());
+            new.labels.insert(OWNER.into(), origin.to_string());
         }
         if volume_name(&new.name).is_ok() {
             let checked = self.checked_data(&new.name);
@@ -200,6 +197,7 @@ impl Volumes {
     /// Releases the volumes of a removed container, as soon as it has exited. With `with_own`,
     /// those created for it alone are removed.
     pub(crate) fn forget(&self, task: TaskId, with_own: bool) -> Result<()> {
+        self.kept.set_volumes(task, Vec::new());
         let own = {
             let mut state = self.lock();
             let mut names = state.users.remove(task, with_own);
@@ -261,11 +259,6 @@ impl Volumes {
             }
         }
     }
-}
-
-/// Name of the volume that belongs to a task alone and is mounted at `target`.
-pub fn own_name(task: TaskId, target: &str) -> String {
-    hex::encode(Sha256::digest(format!("{task}:{target}")))
 }
 
 /// True if a file system is mounted on the directory.

@@ -63,6 +63,12 @@ impl Users {
         self.by_task.contains_key(&task)
     }
 
+    /// Volumes of a container, also of an exited one.
+    pub(super) fn volumes_of(&self, task: TaskId) -> impl Iterator<Item = &String> {
+        let entry = self.by_task.get(&task);
+        entry.into_iter().flat_map(|entry| entry.volumes.keys())
+    }
+
     /// Volumes that are mounted in the container.
     pub(super) fn mounted_in(&self, task: TaskId) -> Vec<String> {
         let entry = self.by_task.get(&task).filter(|entry| entry.mounted);

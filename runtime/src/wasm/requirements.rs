@@ -111,6 +111,7 @@ mod tests {
             blocks_metadata: false,
             has_grants: false,
             builds_for_stack: false,
+            origin: None,
             networks: Vec::new(),
             standalone: None,
         }

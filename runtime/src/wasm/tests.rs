@@ -116,6 +116,7 @@ fn request(task: TaskId, container: ContainerSpec) -> TaskRequest {
         blocks_metadata: false,
         has_grants: false,
         builds_for_stack: false,
+        origin: None,
         networks: Vec::new(),
         standalone: None,
     }

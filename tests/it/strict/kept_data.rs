@@ -210,11 +210,13 @@ fn daily_copy_of_the_state_ends_with_its_unlock_key_and_its_role() {
         let states = all.filter(|it| it.extension().is_some_and(|it| it == "backup"));
         Vec::from_iter(states.flat_map(fs::read))
     };
-    // A new key makes a copy at once.
+    // A new key makes the copy of the day and the latest one at once.
     node.line("swarm update --autolock").ok();
-    let first = until_value("a copy", copies, |all| all.len() == 1);
+    let first = until_value("a copy", copies, |all| all.len() == 2);
     node.line("swarm unlock-key -q --rotate").ok();
-    until_value("a new copy", copies, |all| all.len() == 1 && *all != first);
+    until_value("a new copy", copies, |all| {
+        all.len() == 2 && !all.iter().any(|it| first.contains(it))
+    });
     managers.nodes[0]
         .line(&format!("node demote {}", managers.ids[1]))
         .ok();

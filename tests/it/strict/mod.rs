@@ -85,6 +85,7 @@ mod stages;
 mod store;
 mod swarm_backup;
 mod tool_sockets;
+mod unnamed_data;
 mod upgrade;
 pub mod volume_backups;
 mod volume_claims;

@@ -74,12 +74,15 @@ fn volumes_are_created_on_demand_and_persist() {
 }
 
 #[test]
-fn anonymous_volumes_are_removed_with_their_task() {
+fn anonymous_volumes_of_a_cache_are_removed_with_their_task() {
     let node = Node::swarm();
     create(
         &node,
         "own",
-        &["--mount", "type=volume,target=/data"],
+        &[
+            "--mount=type=volume,target=/data",
+            "-lwsw.volume.scope=node",
+        ],
         &guest("files"),
         &["write:/data/x:y", "wait"],
     );

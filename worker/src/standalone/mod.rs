@@ -246,6 +246,7 @@ impl Shared {
             blocks_metadata: false,
             has_grants: false,
             builds_for_stack: false,
+            origin: None,
             networks: Vec::new(),
             standalone: Some(Arc::clone(record)),
         }

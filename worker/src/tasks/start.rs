@@ -166,6 +166,7 @@ impl Tasks {
             blocks_metadata: task.blocks_metadata,
             has_grants: task.has_grants,
             builds_for_stack: false,
+            origin: task.origin,
             standalone: None,
         }
     }

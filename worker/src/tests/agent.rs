@@ -445,6 +445,7 @@ async fn limits_calls_while_starting_ten_thousand_tasks() {
         blocks_metadata: false,
         has_grants: false,
         routed_ports: None,
+        origin: None,
     };
     for part in 0..5_u32 {
         let tasks = (part * 2_000..(part + 1) * 2_000).map(task).collect();

@@ -37,6 +37,7 @@ pub(crate) fn assigned(n: u8, desired: DesiredState) -> AssignedTask {
         blocks_metadata: false,
         has_grants: false,
         routed_ports: None,
+        origin: None,
     }
 }
 

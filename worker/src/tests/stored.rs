@@ -29,6 +29,7 @@ fn stored(number: u8) -> StoredTask {
         blocks_metadata: false,
         has_grants: false,
         routed_ports: None,
+        origin: None,
     };
     let status = TaskStatus {
         exit_code: Some(3),
@@ -183,6 +184,7 @@ fn reads_assignments_with_other_fields() {
         blocks_metadata: false,
         has_grants: false,
         routed_ports: None,
+        origin: None,
     };
     let wanted = StoredTask {
         task,

@@ -138,7 +138,10 @@ fn has_copies(view: &Store, spec: &ServiceSpec, volume: &str) -> bool {
     };
     !view.claims_volumes()
         || settings::is_per_node([&spec.annotations.labels])
-        || (view.volume_claim(volume)).map_or(at_once > 1, |claim| !claim.binds())
+        || (view.volume_claim(volume))
+            .map_or(at_once > 1 && !view.knows(Feature::UnnamedData), |claim| {
+                !claim.binds()
+            })
 }
 
 /// Checks the stores that a service names; returns warnings.

@@ -4,9 +4,8 @@
 //! no backup would be made.
 //! Invariant: what a service has already is not refused again: earlier versions accepted more.
 
-use crate::constraint::Constraint;
 use crate::volumes::{self, node_name};
-use crate::{Store, backups, kept, standbys};
+use crate::{Store, backups, standbys};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
 use wsw_api::labels::{
@@ -14,7 +13,6 @@ use wsw_api::labels::{
 };
 use wsw_api::payload::{Payload, PayloadKind};
 use wsw_api::spec::{ClusterSpec, Mount, MountKind, ServiceMode, ServiceSpec};
-use wsw_api::volume::data::Data;
 use wsw_api::volume::settings::{self, BackupSettings, StandbySettings};
 
 /// Checks the settings of a service's volumes, and returns warnings.
@@ -47,9 +45,11 @@ pub(crate) fn check_service(
     warnings.extend(faults.into_iter().chain(unknown));
     if view.claims_volumes() {
         warnings.extend(claim_warnings(view, spec));
-        let known = old.map(|old| losses(view, old)).unwrap_or_default();
+        let known = old
+            .map(|old| sharing_warnings(view, old))
+            .unwrap_or_default();
         warnings.extend(
-            losses(view, spec)
+            sharing_warnings(view, spec)
                 .into_iter()
                 .filter(|it| !known.contains(it)),
         );
@@ -112,7 +112,8 @@ impl<'a> Volume<'a> {
 
     /// True if several tasks name it, and each node creates its own.
     fn is_split(&self, view: &Store) -> bool {
-        let has_one_home = settings::has_one_home(self.places()) && view.knows(Feature::KeptData);
+        let has_one_home = (settings::has_one_home(self.places()) && view.knows(Feature::KeptData))
+            || (self.mount.is_none() && view.knows(Feature::UnnamedData));
         let is_claimed =
             (self.claimable_name(1)).is_some_and(|name| view.volume_claim(&name).is_some());
         self.is_shared() && !has_one_home && !is_claimed
@@ -277,44 +278,24 @@ fn claim_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
     bound.filter_map(warning).collect()
 }
 
-/// Describes the data that a new task would not find, as in Swarm, or would share with another replica.
-fn losses(view: &Store, spec: &ServiceSpec) -> Vec<String> {
+/// Describes the volumes that the replicas of a service split among their nodes, or share.
+fn sharing_warnings(view: &Store, spec: &ServiceSpec) -> Vec<String> {
     let mut all = Vec::new();
     for volume in
         Volume::all(spec).filter(|it| it.is_written() && !settings::is_per_node(it.places()))
     {
-        match volume.mount.filter(|mount| kept::is_anonymous(mount)) {
-            Some(mount) => all.push(format!(
-                "each new task starts with an empty volume at {}; give the volume a name to keep its files",
-                mount.target
-            )),
-            None if volume.is_split(view) => all.push(format!(
+        if volume.is_split(view) {
+            all.push(format!(
                 "each node has its own volume {}, so the replicas do not share its files; set the label {SCOPE} to cluster for one volume, or to node to confirm this",
                 volume.name
-            )),
-            None if volume.is_shared() && settings::has_one_home(volume.places()) && !volume.has_copies(view) => all.push(format!(
+            ));
+        } else if volume.is_shared()
+            && settings::has_one_home(volume.places())
+            && !volume.has_copies(view)
+        {
+            all.push(format!(
                 "all replicas run on one node and write to volume {}, as with Compose; a database needs a single replica",
                 volume.name
-            )),
-            None => {}
-        }
-    }
-    let constraints = Constraint::parse_all(&spec.task.placement.constraints).unwrap_or_default();
-    let uses = kept::uses(spec);
-    let has_claim = |name: &str| view.volume_claim(name).is_some_and(|claim| claim.binds());
-    let stays = view.node_count() < 2
-        || spec.mode.is_global()
-        || constraints.iter().any(Constraint::names_one_node)
-        || uses
-            .iter()
-            .any(|it| !it.is_per_node && has_claim(it.data.name()));
-    for it in uses
-        .iter()
-        .filter(|it| it.writes && !it.is_per_node && !stays)
-    {
-        if let Data::Path(path) = &it.data {
-            all.push(format!(
-                "a task on another node does not find the files in {path}; keep it on one node with the constraint node.hostname==NODE, or use a volume"
             ));
         }
     }

@@ -8,12 +8,12 @@ use crate::Mint;
 use crate::Store;
 use crate::plan::{backups, moves, promotions};
 use crate::refusal::{Code, invalid, refuse};
-use crate::{standbys, volumes};
+use crate::{local_data, standbys, volumes};
 use std::sync::Arc;
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::Feature;
-use wsw_api::id::{NodeId, VolumeId};
+use wsw_api::id::{NodeId, ServiceId, VolumeId};
 use wsw_api::mount::volume_name;
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::Time;
@@ -78,6 +78,11 @@ pub(super) fn claim(
             path.source
         )));
     }
+    if old.anonymous.is_some() && !old.binds() {
+        return Err(Error::conflict(format!(
+            "volume {name} belongs to a global service, which has one on each node"
+        )));
+    }
     // The claim would begin with an empty or older volume, and end the standby that has the only current copy.
     let is_current = |(holder, stray): (NodeId, &StrayCopy)| {
         holder == node && stray.kinship(Some(&old)) >= Kinship::Same
@@ -100,6 +105,8 @@ pub(super) fn claim(
     let known = view.volume_claim(name).map(|known| known.copy);
     claim.copy = crate::strays::chosen(view, name, node, known).unwrap_or(claim.copy);
     (claim.backups, claim.restored_over) = (old.backups, old.restored_over);
+    claim.anonymous = old.anonymous;
+    claim.is_chosen = !view.awaited_nodes().is_empty() && view.knows(Feature::UnnamedData);
     claim.backups.abort("the volume has another home");
     claim.replication = old.replication;
     claim.replication.restart(None);
@@ -208,8 +215,17 @@ fn check_not_moving(claim: &VolumeClaim) -> Result<()> {
 }
 
 pub(super) fn release(view: &Store, name: &str) -> Result<Decision> {
-    check_not_moving(find(view, name)?)?;
-    let user = volumes::Uses::new(view).of(name).services.first().copied();
+    let claim = find(view, name)?;
+    check_not_moving(claim)?;
+    // No spec shows whether a slot still needs its anonymous volume.
+    let is_named = |id: &ServiceId| {
+        let mounted = (view.service(id)).and_then(|it| volumes::Mounted::of_service(view, it));
+        let slot = claim.anonymous.as_ref().filter(|it| it.service == *id);
+        (mounted.zip(slot))
+            .is_none_or(|(mounted, own)| mounted.named(own.slot).any(|it| it == name))
+    };
+    let mut uses = volumes::Uses::new(view);
+    let user = uses.of(name).services.iter().copied().find(is_named);
     if let Some(service) = user.and_then(|id| view.service(&id)) {
         return Err(Error::conflict(format!(
             "volume {name} is in use by service {}; remove the service, or choose another node with `wsw volume claim`",
@@ -232,7 +248,13 @@ pub(super) fn check_node_removal(view: &Store, node: &NodeId) -> Result<()> {
     });
     let mut names = (homed.map(|claim| &claim.name)).chain(strays.map(|stray| &stray.name));
     let Some(first) = names.next() else {
-        return Ok(());
+        return local_data::user_on(view, node).map_or(Ok(()), |(service, data)| {
+            let text = format!(
+                "node {node} has the data of service {} in {data}; use --force to remove it all the same",
+                service.name()
+            );
+            Err(refuse(Code::FailedPrecondition, text))
+        });
     };
     let others = match names.count() {
         0 => String::new(),

@@ -103,6 +103,7 @@ struct SentTask {
     offline: Offline,
     has_grants: bool,
     routed_ports: Option<Vec<u16>>,
+    keeps_volumes: bool,
 }
 
 impl AssignmentSet {
@@ -335,7 +336,9 @@ impl AssignmentSet {
         let template = view.template(&task.service, task.template);
         let is_on_host = template.is_some_and(|it| it.spec.host_network);
         let routed_ports = is_on_host.then(|| tables.gateway.routed_ports(task.service));
+        let origin = crate::anonymous::origin(view, task);
         let news = SentTask {
+            keeps_volumes: origin.is_some(),
             has_grants,
             routed_ports: routed_ports.clone(),
             offline,
@@ -380,6 +383,7 @@ impl AssignmentSet {
             blocks_metadata: view.blocks_metadata(&task.service),
             has_grants,
             routed_ports,
+            origin,
         });
     }
 

@@ -3,6 +3,7 @@
 //! Invariant: a node whose daemon has stopped counts as signed off only while its machine is seen to be up.
 
 use super::deadlines::Reason;
+use super::statuses::unless_awaited;
 use super::{RESTART_GRACE_PERIOD, Sessions};
 use crate::Store;
 use wsw_api::entry::Change;
@@ -21,7 +22,7 @@ fn signed_off(view: &Store, node: &Node, why: Goodbye, state: NodeState) -> Node
     };
     NodeStatus {
         state,
-        message: message.to_owned(),
+        message: unless_awaited(view, &node.id, message).to_owned(),
         addr: node.status.addr.clone(),
         goodbye: view.knows(Feature::Goodbyes).then_some(why),
     }

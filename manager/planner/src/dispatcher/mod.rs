@@ -43,7 +43,7 @@ use crate::store::Store;
 use assignments::AssignmentSet;
 use deadlines::{Deadlines, Reason};
 use endpoints::Tables;
-use statuses::{bounded, status};
+use statuses::{bounded, status, unless_awaited};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::automation::Load;
@@ -60,6 +60,8 @@ use wsw_api::session::{MAX_LOADS, MAX_STATUSES, WorkerFrame};
 use wsw_api::time::{MILLISECOND, Nanos, SECOND, Time};
 use wsw_api::volume::{CopyState, MAX_REPORTS, MoveProgress, cut};
 
+/// Anonymous volumes that one batch of statuses claims. The next status of their tasks brings the others.
+const MAX_ANONYMOUS_VOLUMES: usize = 10_000;
 /// Reason sent to the older of two sessions of one node.
 pub const REPLACED: &str = "a newer session of this node began; if this machine did not restart, another one uses its identity";
 /// Reason sent to a node that was removed from the cluster.
@@ -133,6 +135,10 @@ pub struct Sessions {
     kept: BTreeMap<ServiceId, Offline>,
     /// Services whose stacks have grants, as sessions have been told.
     guarded: BTreeSet<ServiceId>,
+    /// Services whose anonymous volumes get claims, as sessions have been told.
+    keeping_volumes: BTreeSet<ServiceId>,
+    /// Descriptions whose local data the state takes at a higher feature level.
+    withheld: BTreeMap<NodeId, Arc<NodeDescription>>,
     /// Paths that stacks are granted for writing, as sessions have been told.
     exposed_paths: BTreeSet<String>,
     /// Last change of each node's description, which the state may still lack.
@@ -203,6 +209,7 @@ impl Sessions {
         for service in view.services() {
             self.tables.service(view, &service.id);
             self.follow_offline(view, &service.id);
+            self.follow_anonymous(view, &service.id);
         }
         self.tables.peers.fill(view);
         self.tables.networks.fill(view);
@@ -274,7 +281,7 @@ impl Sessions {
         self.away.remove(&node);
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut changes = vec![Change::NodeSession { id: node, session }];
-        changes.extend(self.describe(known, description));
+        changes.extend(self.describe(view, known, description));
         // Without an earlier session, a change to down may still be waiting for the log.
         let is_ready = replaced.is_some() && known.status.state == NodeState::Ready;
         // An awaited node is ready with its list of copies, if it sends one.
@@ -293,7 +300,19 @@ impl Sessions {
     }
 
     /// Returns a change unless both the state and the last change have this description.
-    fn describe(&mut self, known: &Node, description: &Arc<NodeDescription>) -> Option<Change> {
+    fn describe(
+        &mut self,
+        view: &Store,
+        known: &Node,
+        description: &Arc<NodeDescription>,
+    ) -> Option<Change> {
+        self.withheld.remove(&known.id);
+        let description = &mut description.clone();
+        if !description.local_data.is_empty() && !view.knows(Feature::UnnamedData) {
+            self.withheld.insert(known.id, description.clone());
+            Arc::make_mut(description).local_data.clear();
+        }
+
         let last = self.described.get(&known.id).unwrap_or(description);
         if known.description == *description && last == description {
             return None;
@@ -329,9 +348,11 @@ impl Sessions {
         self.deadlines.heard(node, now, &self.heartbeat);
         let mut received = Effects::default();
         let known = view.node(&node);
-        let is_awaited =
-            view.awaited_nodes().contains(&node) && !matches!(frame, WorkerFrame::Strays(_));
-        if !is_awaited && known.is_some_and(|known| known.status.state == NodeState::Unknown) {
+        let becomes_ready = match view.awaited_nodes().contains(&node) {
+            true => matches!(frame, WorkerFrame::Strays(_)),
+            false => known.is_some_and(|known| known.status.state == NodeState::Unknown),
+        };
+        if becomes_ready {
             received.changes.push(live.ready(node));
         }
         match frame {
@@ -340,7 +361,7 @@ impl Sessions {
             }
             WorkerFrame::Heartbeat => {}
             WorkerFrame::Describe(description) => {
-                let change = known.and_then(|known| self.describe(known, &description));
+                let change = known.and_then(|known| self.describe(view, known, &description));
                 received.changes.extend(change);
             }
             WorkerFrame::Statuses { seq, rows } => {
@@ -402,6 +423,11 @@ impl Sessions {
                     received.changes.push(Change::VolumeReports { node, rows });
                 }
             }
+            WorkerFrame::Anonymous(rows) => {
+                let rows = rows.into_iter().take(MAX_ANONYMOUS_VOLUMES);
+                let claims = rows.filter_map(|row| crate::anonymous::claim(view, node, row));
+                received.changes.extend(claims.flatten());
+            }
             WorkerFrame::Strays(rows) => {
                 // Before the change to ready, which lets tasks start.
                 received.changes.splice(..0, self.strays(view, node, rows)?);
@@ -454,6 +480,12 @@ impl Sessions {
             .deadlines
             .judge(now, &self.heartbeat, view.node_count());
         let mut changes = Vec::new();
+        if view.knows(Feature::UnnamedData) {
+            for (id, description) in std::mem::take(&mut self.withheld) {
+                changes
+                    .extend((view.node(&id)).and_then(|it| self.describe(view, it, &description)));
+            }
+        }
         for (id, state, message) in judged {
             if state == NodeState::Down
                 && let Some(session) = self.end(&id)
@@ -470,6 +502,7 @@ impl Sessions {
                 Some(status) => changes.push(Change::NodeStatus { id, status }),
                 // If the state says down, a change to ready is still waiting for the log.
                 None if state == NodeState::Down || node.status.state != state => {
+                    let message = unless_awaited(view, &id, message);
                     changes.push(status(id, state, message, &node.status));
                 }
                 None => {}

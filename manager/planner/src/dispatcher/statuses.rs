@@ -1,6 +1,7 @@
 //! Statuses of nodes and tasks, as the leader stores them.
 
 use super::MAX_STATUS_TEXT;
+use crate::Store;
 use wsw_api::entry::Change;
 use wsw_api::id::NodeId;
 use wsw_api::object::{NodeState, NodeStatus};
@@ -15,6 +16,14 @@ pub(super) fn status(id: NodeId, state: NodeState, message: &str, old: &NodeStat
             addr: old.addr.clone(),
             goodbye: None,
         },
+    }
+}
+
+/// Returns the message for a node that is not ready. A restored swarm waits for its copies even while it is down.
+pub(super) fn unless_awaited<'a>(view: &Store, node: &NodeId, message: &'a str) -> &'a str {
+    match view.awaited_nodes().contains(node) {
+        true => Store::RESTORED,
+        false => message,
     }
 }
 

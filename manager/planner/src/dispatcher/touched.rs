@@ -4,6 +4,7 @@
 
 use super::deadlines::Reason;
 use super::{REMOVED, Sessions};
+use crate::anonymous;
 use crate::store::{ChangeSet, Store};
 use std::collections::BTreeSet;
 use wsw_api::id::{NodeId, ServiceId};
@@ -41,6 +42,7 @@ impl Sessions {
         for service in &touched.services {
             self.follow_offline(view, service);
             self.follow_grants(view, service);
+            self.follow_anonymous(view, service);
         }
         if touched.cluster {
             self.follow_exposed_paths(view);
@@ -54,6 +56,7 @@ impl Sessions {
                 self.tables.networks.service(view, &service.id);
                 self.follow_offline(view, &service.id);
                 self.follow_grants(view, &service.id);
+                self.follow_anonymous(view, &service.id);
             }
         }
         for node in &touched.nodes {
@@ -108,6 +111,18 @@ impl Sessions {
         if view.guarded_stack(service).is_none() {
             self.guarded.remove(service);
         } else if self.guarded.insert(*service) {
+            self.mark_tasks(view, service);
+        }
+    }
+
+    /// Marks the tasks of a service that begins or ceases to keep its anonymous volumes, which their nodes report.
+    pub(super) fn follow_anonymous(&mut self, view: &Store, service: &ServiceId) {
+        let keeps = (view.service(service)).is_some_and(|it| anonymous::are_kept(view, &it.spec));
+        let is_news = match keeps {
+            true => self.keeping_volumes.insert(*service),
+            false => self.keeping_volumes.remove(service),
+        };
+        if is_news {
             self.mark_tasks(view, service);
         }
     }

@@ -425,30 +425,17 @@ fn scaling_down_keeps_the_volumes_of_the_lowest_slots() {
 }
 
 #[test]
-fn behaviour_of_swarm_that_loses_data_gets_a_warning() {
-    let mut bound = with_volume("db", 1, "/srv/rows");
-    bound.task.container.mounts[0].kind = MountKind::Bind;
-    for (mut spec, expected) in [
-        (
-            with_volume("db", 2, "data"),
-            "each node has its own volume data",
-        ),
-        (
-            with_volume("db", 1, ""),
-            "starts with an empty volume at /data",
-        ),
-        (bound, "does not find the files in /srv/rows"),
-    ] {
-        let view = World::latest(2).store;
-        let check = crate::control::service_volumes::check_service;
-        assert!(
-            check(&view, None, &spec)
-                .unwrap()
-                .concat()
-                .contains(expected)
-        );
-        assert_eq!(check(&view, Some(&spec), &spec), Ok(Vec::new()));
-        spec.annotations.labels.insert(SCOPE.into(), "node".into());
-        assert_eq!(check(&view, None, &spec), Ok(Vec::new()));
-    }
+fn replicas_that_split_a_volume_get_a_warning() {
+    let (view, mut spec) = (World::latest(2).store, with_volume("db", 2, "data"));
+    let check = crate::control::service_volumes::check_service;
+    let warnings = check(&view, None, &spec).unwrap();
+    assert!(
+        warnings
+            .concat()
+            .contains("each node has its own volume data")
+    );
+    assert_eq!(check(&view, Some(&spec), &spec), Ok(Vec::new()));
+
+    spec.annotations.labels.insert(SCOPE.into(), "node".into());
+    assert_eq!(check(&view, None, &spec), Ok(Vec::new()));
 }

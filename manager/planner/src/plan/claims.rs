@@ -10,7 +10,7 @@ use super::loops::Input;
 use super::work::{Op, Work};
 use crate::volumes::{self, Mounted};
 use crate::{Mint, Store, strays};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::entry::Change;
 use wsw_api::feature::{Feature, announced};
@@ -64,7 +64,25 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
             }
         }
     }
-    let changes: Vec<Change> = changes.into_values().collect();
+    in_pieces(&Vec::from_iter(changes.into_values()))
+}
+
+/// Lets the claims of anonymous volumes follow their services.
+pub(super) fn anonymous(input: Input<'_>, _: &mut Mint<'_>) -> Vec<Piece> {
+    let Input {
+        view, dirty, scope, ..
+    } = input;
+    let mut services =
+        BTreeSet::from_iter(scope.iter().filter(|it| it.1.is_none()).map(|it| *it.0));
+    if dirty.all {
+        services.extend(view.services_with_anonymous_claims());
+    }
+
+    let of_service = |id| crate::anonymous::changes(view, id);
+    in_pieces(&Vec::from_iter(services.into_iter().flat_map(of_service)))
+}
+
+fn in_pieces(changes: &[Change]) -> Vec<Piece> {
     let piece = |changes: &[Change]| Piece {
         guards: Vec::new(),
         changes: changes.to_vec(),

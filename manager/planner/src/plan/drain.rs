@@ -17,7 +17,10 @@ pub(super) fn starts_first(work: &mut Work<'_>, task: &Task) -> bool {
             .update
             .is_some_and(|it| it.order == UpdateOrder::StartFirst)
         && task.status.state == TaskState::Running
-        && !(work.is_joined || work.is_anchored(task) || work.is_displaced(task))
+        && !(work.is_joined
+            || work.is_anchored(task)
+            || work.is_tied(task)
+            || work.is_displaced(task))
         && !work.is_stale(task)
         && (task.replaces.and_then(|id| work.view.task(&id)))
             .is_none_or(|it| !it.desired.wants_run())

@@ -5,7 +5,7 @@
 use super::filter::Pipeline;
 use super::nodes::{Row, takes_tasks};
 use crate::volumes::{Mounted, node_name};
-use crate::{Store, access, joins, kept};
+use crate::{Store, access, joins, kept, local_data};
 use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::architecture::Architecture;
 use wsw_api::feature::{Feature, announced};
@@ -114,7 +114,18 @@ impl Group<'_> {
             return Err(format!("{name} is not available for new tasks"));
         }
         check_version(self.view, &node.id, Feature::VolumeClaims)?;
+        if self.claims.values().any(|claim| claim.anonymous.is_some()) {
+            check_version(self.view, &node.id, Feature::UnnamedData)?;
+        }
         for template in self.templates.values() {
+            let service = self.view.service(&template.service).filter(|_| !force);
+            if let Some(path) = service.and_then(|it| local_data::tying(self.view, it, &self.home))
+            {
+                return Err(format!(
+                    "service {} has data in the {path}, which {name} lacks; mount that with :ro, or use a volume",
+                    template.annotations.name
+                ));
+            }
             let mut placed = self.view.placed(&template.service);
             let copies = placed.find(|(id, _)| *id == node.id);
             let copies = copies.map_or(0, |(_, placed)| placed.active);

@@ -7,6 +7,7 @@
 use super::nodes::Verdict;
 use super::restart;
 use super::work::{Create, Judgement, Op, Work};
+use crate::volumes;
 use std::sync::Arc;
 use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::time::{Nanos, SECOND};
@@ -51,6 +52,10 @@ pub(super) fn trim(work: &mut Work<'_>, tasks: &[&Arc<Task>]) {
         .filter(|task| !task.status.state.is_live() && is_left(work, task))
         .collect();
     over.retain(|task| last.is_none_or(|last| last.id != task.id));
+    // Only this task says which node has the data of the slot.
+    let last_user =
+        volumes::last_user(tasks).filter(|_| created.is_none_or(|it| it.node.is_none()));
+    over.retain(|task| Some(task.id) != last_user || !work.is_tied(task));
     // Attempts within a window are counted from the kept tasks, so the number that the policy needs
     // stays, even above the limit.
     let is_record =

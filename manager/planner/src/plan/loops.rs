@@ -46,7 +46,7 @@ struct Loop {
 }
 
 #[rustfmt::skip]
-const LOOPS: [Loop; 11] = [
+const LOOPS: [Loop; 12] = [
     // First, because no mark of a service would bring it back after it had to wait.
     Loop { shares: Shares::All,   changes: holders,             wake: |_| None },
     // Another change of a job in the same plan would count as later than its run.
@@ -56,7 +56,8 @@ const LOOPS: [Loop; 11] = [
     Loop { shares: Shares::All,   changes: path_claims::pieces, wake: |_| None },
     Loop { shares: Shares::All,   changes: moves::pieces,       wake: |_| None },
     Loop { shares: Shares::All,   changes: moves::drain_pieces, wake: moves::next_try },
-    // These three write whole claims, as the four before them do.
+    // These four write whole claims, as the four before them do.
+    Loop { shares: Shares::None,  changes: claims::anonymous,   wake: |_| None },
     Loop { shares: Shares::Later, changes: promotions::pieces,  wake: |_| None },
     Loop { shares: Shares::Later, changes: standbys::pieces,    wake: standbys::next_check },
     Loop { shares: Shares::Later, changes: backups::pieces,     wake: backups::next_check },

@@ -109,6 +109,8 @@ mod tests;
 #[cfg(test)]
 mod together_tests;
 #[cfg(test)]
+mod unnamed_data_tests;
+#[cfg(test)]
 mod update_change_tests;
 #[cfg(test)]
 mod update_tests;

@@ -8,6 +8,7 @@ use super::addresses::full_networks;
 use super::nodes::takes_tasks;
 use super::work::Work;
 use crate::access::Budgets;
+use crate::anonymous;
 use crate::volumes::{Mounted, slot_name};
 use std::sync::Arc;
 use wsw_api::id::{NetworkId, NodeId};
@@ -58,7 +59,8 @@ impl Room {
             self.obstacle = Some(Obstacle::Volume);
             return Overlap::Impossible(Obstacle::Volume);
         }
-        let home = home.or(old.node.filter(|_| work.is_anchored(old)));
+        let stays = || work.is_anchored(old) || work.is_tied(old);
+        let home = home.or(old.node.filter(|_| stays()));
         let found = self.find_for_slot(work, home);
         if let Overlap::Impossible(obstacle) = found {
             if !obstacle.ends_with(work, old) {
@@ -174,9 +176,14 @@ impl std::fmt::Display for Obstacle {
     }
 }
 
-/// True if a task writes to a claimed volume that its successor would mount, too.
+/// True if a task writes to a claimed volume, or to the data of a single replica, that its successor would mount too.
 pub(super) fn keeps_volume(work: &Work<'_>, task: &Task) -> bool {
     let (view, spec) = (work.view, &work.service.spec);
+    let is_slots_own = anonymous::of_task(view, task).next().is_some()
+        || (view.replicas(work.service) <= 1 && work.is_tied(task));
+    if is_slots_own && !settings::has_many_writers([&spec.annotations.labels]) {
+        return true;
+    }
     let Some(old) = Mounted::of_task(view, task) else {
         return false;
     };

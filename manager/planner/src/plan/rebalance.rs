@@ -113,7 +113,7 @@ pub(super) fn prepare<'a>(work: &mut Work<'a>, slots: &[SlotTasks<'_, 'a>]) {
             busy += 1;
             work.wake_at(rests_until);
         }
-        if !work.is_anchored(task) {
+        if !work.is_anchored(task) && !work.is_tied(task) {
             moves.tasks.push((slot.group, task));
         }
     }

@@ -17,6 +17,7 @@ use super::together::bound_node;
 use super::work::{Create, Op, Work};
 use crate::Store;
 use crate::constraint::Attribute;
+use crate::local_data::{self, Home, Homes};
 use crate::store::is_container;
 use crate::volumes;
 use std::borrow::Cow;
@@ -263,7 +264,13 @@ impl<'t> Batch<'t> {
     ) -> bool {
         let (view, mounted) = (self.view, work.mounted);
         let joined = Some(work.service).filter(|_| work.is_joined);
-        // A task of a global service has its node already; others get that of their volumes or partners.
+        let is_idle = work.waiting.is_empty() && work.creates.is_empty();
+        let mut homes = if is_idle {
+            None
+        } else {
+            Homes::of(view, work.service)
+        };
+        // A task of a global service has its node already; others get that of their data or partners.
         let mut place = |node: Option<NodeId>, slot: u32| {
             if let Some(node) = node {
                 return Some(self.fit(node, table, addresses));
@@ -274,11 +281,21 @@ impl<'t> Batch<'t> {
                     format!("{what} is on {}: {why}", volumes::node_name(view, &node)).into()
                 }),
                 // The first replica chooses the home for all.
-                Ok(None) if claims.lacks_shared(mounted?, slot) => {
+                Ok(None) if mounted.is_some_and(|it| claims.lacks_shared(it, slot)) => {
                     let mut tree = self.tree(table);
                     Ok(self.take(&mut tree, table, addresses)?)
                 }
-                Ok(None) => return None,
+                Ok(None) => match homes.as_mut()?.of_slot(slot) {
+                    Ok(None) => return None,
+                    Ok(Some(Home::Preferred(node))) => Ok(self.fit(node, table, addresses).ok()?),
+                    Ok(Some(Home::Required(node, data))) => {
+                        self.fit(node, table, addresses).map_err(|why| {
+                            let node = volumes::node_name(view, &node);
+                            format!("{data} is on {node}: {why}; {}", local_data::REMEDY).into()
+                        })
+                    }
+                    Err(why) => Err(why.into()),
+                },
             };
             if let (Ok(spot), Some(mounted)) = (&placed, mounted) {
                 claims.share(mounted, slot, spot.node);

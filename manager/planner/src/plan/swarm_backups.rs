@@ -8,7 +8,6 @@ use crate::{Mint, Store, backups};
 use std::sync::Arc;
 use wsw_api::automation::Schedule;
 use wsw_api::entry::Change;
-use wsw_api::feature::Feature;
 use wsw_api::id::JobId;
 use wsw_api::time::{HOUR, MINUTE, Nanos, Time};
 use wsw_api::volume::settings::check_schedule;
@@ -35,18 +34,8 @@ pub(crate) fn begin(
     work.running = Some(backup(view, id, wall, repository, &view.backup_settings()));
     own.is_requested = false;
     if !is_check {
-        own.homes = homes(view);
+        own.homes = backups::homes(view);
     }
-}
-
-/// Returns a digest (FNV-1a) of the copies that the claims name, with their nodes.
-fn homes(view: &Store) -> u64 {
-    let known = view
-        .volume_claims()
-        .filter(|it| it.has_data() && view.knows(Feature::SafeBackups));
-    let texts = known.map(|it| format!("{} {} {}", it.copy.volume, it.copy.epoch, it.node));
-    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    texts.fold(0, |hash, text| text.bytes().fold(hash, step))
 }
 
 /// True if a volume has got another home since the last backup, from which a restore would take an older copy.
@@ -54,7 +43,9 @@ fn is_outdated(view: &Store, own: &SwarmBackups, wall: Time) -> bool {
     let is_past = |at: Time, delay| at.0.abs_diff(wall.0) >= delay;
     match (&own.saves.failure, &own.saves.last) {
         (Some(failure), _) => is_past(failure.at, RETRY_DELAY),
-        (None, Some((_, last))) => is_past(last.at, CHANGE_DELAY) && own.homes != homes(view),
+        (None, Some((_, last))) => {
+            is_past(last.at, CHANGE_DELAY) && own.homes != backups::homes(view)
+        }
         (None, None) => true,
     }
 }

@@ -6,12 +6,14 @@ use super::claims::Claims;
 use super::nodes::takes_tasks;
 use super::work::Work;
 use crate::constraint::Constraint;
+use crate::local_data::{Home, Homes};
 use crate::volumes::{Mounted, node_name};
 use crate::{Store, joins};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::object::Service;
 use wsw_api::volume::VolumeClaim;
+use wsw_api::volume::data::Data;
 use wsw_api::{NodeId, ServiceId, Task};
 
 /// Returns the node that its volumes or its joins prescribe for a new task of the slot, and what is there;
@@ -27,6 +29,11 @@ pub(super) fn bound_node(
     let Some(service) = joined else {
         return Ok(home);
     };
+    let local = || match Homes::of(view, service)?.of_slot(slot) {
+        Ok(Some(Home::Required(node, data))) => Some((node, data.to_string())),
+        _ => None,
+    };
+    let home = home.or_else(local);
     let is_follower = joins::partner(&service.spec.task).is_some();
     match (home, by_joins(view, service, slot)?) {
         (Some((home, volume)), Some((node, partner))) if is_follower && home != node => {
@@ -47,12 +54,9 @@ fn by_joins(
 ) -> Result<Option<(NodeId, String)>, String> {
     let Some(partner) = joins::partner(&service.spec.task) else {
         let claim = wanted_by_followers(view, service, slot);
-        return Ok(claim.map(|it| {
-            (
-                it.node,
-                format!("volume {} of a service that joins it", it.name),
-            )
-        }));
+        let claimed = claim.map(|it| (it.node, Data::Volume(it.name.clone())));
+        let home = claimed.or_else(|| crate::local_data::of_followers(view, service, slot));
+        return Ok(home.map(|(node, data)| (node, format!("{data} of a service that joins it"))));
     };
     let nodes = joins::nodes(view, partner, slot);
     // The slots take turns on the nodes of a global partner.

@@ -296,6 +296,12 @@ impl<'a> Work<'a> {
         self.mounted.is_some() && volumes::anchor(self.view, task).is_some()
     }
 
+    /// True if the local data of its node does so.
+    pub(super) fn is_tied(&self, task: &Task) -> bool {
+        let homes = crate::local_data::Homes::of(self.view, self.service);
+        (homes.zip(task.node)).is_some_and(|(homes, node)| homes.tying(task.slot, &node).is_some())
+    }
+
     /// True if the task differs from what its service specifies now. A difference in placement does
     /// not count if its node satisfies the new one.
     pub(super) fn is_stale(&mut self, task: &Task) -> bool {

@@ -155,6 +155,8 @@ pub struct Store {
     volumes: OrdMap<String, Arc<VolumeClaim>>,
     volumes_by_node: OrdMap<NodeId, OrdSet<String>>,
     volume_users: volume_users::VolumeUsers,
+    /// Claimed anonymous volumes by their service and slot.
+    anonymous_volumes: OrdSet<(ServiceId, u32, String)>,
     moving_volumes: OrdSet<String>,
     replicated_volumes: OrdMap<String, Arc<VolumeClaim>>,
     strays: OrdMap<NodeId, Arc<[StrayCopy]>>,

@@ -52,13 +52,17 @@ impl Store {
         let keys = beginnings.map(|text| Name::Beginning(text.to_owned()));
         let keys = keys.chain([Name::Whole(name.to_owned())]);
         let templates = keys.flat_map(|key| self.volume_users.0.get(key));
-        templates.map(|(service, _)| service).collect()
+        let slot = (self.volume_claim(name)).and_then(|claim| claim.anonymous.as_ref());
+        let services = templates.map(|(service, _)| service);
+        services.chain(slot.map(|it| it.service)).collect()
     }
 
-    /// Claims that any template of a service may name.
+    /// Claims that any template of a service may name, and those of its anonymous volumes.
     pub(crate) fn claims_named_by(&self, service: ServiceId) -> impl Iterator<Item = &str> {
         let rows = self.templates.range((service, 0)..=(service, u64::MAX));
+        let anonymous = self.anonymous_claims(service, None);
         rows.flat_map(|(_, row)| self.claims_in(&row.template))
+            .chain(anonymous.map(|claim| claim.name.as_str()))
     }
 
     pub(super) fn claims_in(&self, template: &Template) -> Vec<&str> {

@@ -6,7 +6,7 @@
 use super::{ChangeSet, Store};
 use std::sync::Arc;
 use wsw_api::feature::Feature;
-use wsw_api::id::NodeId;
+use wsw_api::id::{NodeId, ServiceId};
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{
     CopyState, Kinship, MAX_CLAIMS, MoveProgress, StandbyProgress, StrayCopy, SwarmBackups,
@@ -34,6 +34,24 @@ impl Store {
     pub fn volume_claims_on(&self, node: &NodeId) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
         let names = self.volumes_by_node.get(node).into_iter().flatten();
         names.filter_map(|name| self.volumes.get(name))
+    }
+
+    /// Claims of the anonymous volumes of one slot of a service, or of all.
+    pub(crate) fn anonymous_claims(
+        &self,
+        service: ServiceId,
+        slot: Option<u32>,
+    ) -> impl Iterator<Item = &Arc<VolumeClaim>> + '_ {
+        let first = (service, slot.unwrap_or_default(), String::new());
+        let later = self.anonymous_volumes.range(first..);
+        let own =
+            later.take_while(move |it| it.0 == service && slot.is_none_or(|slot| slot == it.1));
+        own.filter_map(|(_, _, name)| self.volumes.get(name))
+    }
+
+    /// Services with such claims, removed ones too. Each comes once for each claim.
+    pub(crate) fn services_with_anonymous_claims(&self) -> impl Iterator<Item = ServiceId> + '_ {
+        self.anonymous_volumes.iter().map(|it| it.0)
     }
 
     /// Claims of the volumes that are moving.
@@ -125,6 +143,14 @@ impl Store {
                 self.volumes_by_node.remove(&node);
             }
         }
+        let key = |claim: &Option<Arc<VolumeClaim>>| {
+            let own = claim.as_ref()?.anonymous.as_ref()?;
+            Some((own.service, own.slot, name.to_owned()))
+        };
+        if let Some(key) = key(&old) {
+            self.anonymous_volumes.remove(&key);
+        }
+        self.anonymous_volumes.extend(key(&new));
         self.moving_volumes.remove(name);
         self.replicated_volumes.remove(name);
         let Some(new) = new else {
@@ -149,7 +175,7 @@ impl Store {
     /// True if a node has a newer copy than the claim names, or may have one that it has not reported yet.
     pub(crate) fn is_outdated(&self, claim: &VolumeClaim) -> bool {
         let mut strays = self.strays_of(&claim.name);
-        !self.awaited_nodes().is_empty()
+        (!self.awaited_nodes().is_empty() && !claim.is_chosen)
             || strays.any(|(_, stray)| stray.kinship(Some(claim)) == Kinship::Newer)
     }
 

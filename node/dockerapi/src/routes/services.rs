@@ -130,9 +130,6 @@ pub async fn create(mut call: Call) -> Answer {
     check_image(&call, &spec.task, auth.as_ref()).await?;
     let mut advice = review_image(&call, &spec.task).await?;
     advice.extend(super::restrictions::check(&call, &spec, None, auth.as_ref()).await?);
-    if let Ok(image) = call.backend.image(&spec.task.container.image).await {
-        advice.extend(wsw_planner::volumes::unkept(&spec, &image));
-    }
     advice.extend(gateway::check_certificates(&call, None, &spec).await?);
     let write = Write::CreateService {
         spec: Box::new(spec.clone()),

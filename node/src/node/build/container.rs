@@ -347,6 +347,7 @@ fn request(id: TaskId, hostname: &str, image: &str, process: Process) -> TaskReq
         blocks_metadata: process.blocks_metadata,
         has_grants: false,
         builds_for_stack: process.is_of_stack,
+        origin: None,
         standalone: Some(Arc::new(standalone)),
     }
 }

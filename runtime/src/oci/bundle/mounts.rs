@@ -21,7 +21,6 @@ use rustix::mount::MountPropagationFlags;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
-use wsw_api::TaskId;
 use wsw_api::mount::{DEFAULT_TMPFS_MODE, Propagation, clean};
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::{BindOptions, Mount, MountKind};
@@ -73,13 +72,13 @@ pub(crate) fn list(request: &TaskRequest, donated: &[Mount], declared: &[String]
 
 /// Returns the binds and volumes among a container's mounts as another container can have them: its
 /// own volumes by their names.
-pub(crate) fn to_donate(task: TaskId, mounts: &[Mount]) -> Vec<Mount> {
+pub(crate) fn to_donate(request: &TaskRequest, mounts: &[Mount]) -> Vec<Mount> {
     let lasting = mounts.iter().filter(|mount| mount.kind != MountKind::Tmpfs);
     lasting
         .map(|mount| {
             let mut mount = mount.clone();
             if mount.kind == MountKind::Volume && mount.source.is_empty() {
-                mount.source = own_name(task, &mount.target);
+                mount.source = own_name(crate::task_volume::origin(request, &mount), &mount.target);
             }
             mount
         })
@@ -385,7 +384,7 @@ mod tests {
             .map(|mount| (mount.source.as_str(), mount.target.as_str()))
             .collect();
         assert_eq!(pairs, [("own", "/a"), ("theirs", "/b"), ("", "/c")]);
-        let names = to_donate(request.task, &all);
+        let names = to_donate(&request, &all);
         assert_eq!(names[2].source, own_name(request.task, "/c"));
     }
 

@@ -15,6 +15,8 @@ use std::time::{Duration, SystemTime};
 pub(crate) const GIT_PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 /// Endings of the files that editors keep beside an open one.
 const SCRATCH: [&str; 3] = [".swp", ".swo", "~"];
+/// Endings of the files that say which process runs.
+const TRANSIENT: [&str; 2] = [".pid", ".lock"];
 /// Directories that a package manager or an interpreter fills again.
 const CACHES: [&str; 3] = ["node_modules", "__pycache__", ".venv"];
 /// Files that stand for a path: this many of the newest, and of the largest. Those of Git come last.
@@ -45,6 +47,10 @@ fn is_trivial(name: &str) -> bool {
     is_placeholder(name)
         || SCRATCH.iter().any(|it| name.ends_with(it))
         || name.split('/').any(|it| CACHES.contains(&it))
+}
+
+fn is_data(name: &str) -> bool {
+    !is_trivial(name) && !is_companion(name) && !TRANSIENT.iter().any(|it| name.ends_with(it))
 }
 
 /// Returns the files that are not Git's.
@@ -172,7 +178,14 @@ impl Listing {
             (Origin::Task, None) => false,
             (_, stamp) => stamp != Some(file.stamp),
         };
-        bytes.min(self.bytes) < bytes.max(self.bytes) / 2 || self.files.iter().any(is_news)
+        let newest = self.files.values().map(|it| it.stamp.modified).max();
+        let is_new_data = |(name, stamp): (&String, &Stamp)| {
+            is_data(name) && !self.files.contains_key(name) && Some(stamp.modified) >= newest
+        };
+        let has_first_data = || !self.has_data() && now.scan().files.iter().any(is_new_data);
+        has_first_data()
+            || bytes.min(self.bytes) < bytes.max(self.bytes) / 2
+            || self.files.iter().any(is_news)
     }
 
     fn project_changed_since(&self, now: &Tree) -> Option<SystemTime> {
@@ -227,6 +240,11 @@ impl Listing {
 
     pub fn is_written(&self) -> bool {
         self.of_origin(Origin::Task).next().is_some()
+    }
+
+    /// True if tasks have written more than logs, locks and process IDs.
+    pub fn has_data(&self) -> bool {
+        self.of_origin(Origin::Task).any(|it| is_data(it.0))
     }
 
     /// True if tasks have written files, and another path has all of them.

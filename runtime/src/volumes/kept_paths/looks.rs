@@ -6,16 +6,19 @@ use super::record::{Kept, Seen};
 use super::tree::Tree;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use wsw_api::TaskId;
 use wsw_api::problem::Warning;
 use wsw_api::runtime::Result;
+use wsw_api::volume::data::Content;
 use wsw_archive::files;
 
 /// Pause between two looks at the paths of tasks.
 const LOOK_INTERVAL: Duration = Duration::from_secs(10);
+/// Pause between two questions whether a path has got its first write.
+const FIRST_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 /// Looks of which one is thorough.
 const THOROUGH_EVERY: u64 = 30;
 /// Entries of a path with data beyond which it gets no passing look.
@@ -32,12 +35,12 @@ pub(super) enum Look {
 impl KeptPaths {
     /// Notes what tasks write to their paths, for as long as this exists.
     pub(crate) fn watch(self: &Arc<Self>) -> impl Future<Output = ()> + use<> {
-        let this = Arc::downgrade(self);
+        let weak = Arc::downgrade(self);
         async move {
             // The paths of adopted tasks are known one round after the adoption.
             let (mut knows_tasks, mut has_looked) = (false, false);
             for round in 0_u64.. {
-                let Some(this) = this.upgrade() else { return };
+                let Some(this) = weak.upgrade() else { return };
                 let look = match round % THOROUGH_EVERY {
                     0 => Look::Thorough,
                     _ => Look::Passing,
@@ -54,15 +57,50 @@ impl KeptPaths {
                         this.record_edits();
                         this.note_losses();
                         this.look_at_open(look, knows_tasks);
+                        this.summarize();
                     };
                     let _ = files::blocking(looks).await;
                 } else {
                     drop(std::mem::take(&mut *this.warnings.lock()));
+                    if !this.summaries.borrow().is_empty() {
+                        let _ = files::blocking(move || this.summarize()).await;
+                    }
                 }
                 (has_looked, knows_tasks) = (knows_tasks, has_adopted);
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                Self::rest(&weak).await;
             }
         }
+    }
+
+    /// Waits for the next round. The first write to a path begins it early, because the swarm has to know of data.
+    async fn rest(weak: &Weak<Self>) {
+        let has_unwritten = |this: Arc<Self>| {
+            (this.summaries.borrow().iter()).any(|it| it.content == Content::Unwritten)
+        };
+        let Some(mut summaries) = weak.upgrade().map(|this| this.summaries()) else {
+            return;
+        };
+        let first_write = async {
+            tokio::time::sleep(FIRST_WRITE_INTERVAL).await;
+            while weak.upgrade().is_some_and(|this| !this.take_first_write()) {
+                match weak.upgrade().is_some_and(has_unwritten) {
+                    true => tokio::time::sleep(FIRST_WRITE_INTERVAL).await,
+                    false => drop(summaries.changed().await),
+                }
+            }
+        };
+        let _ = tokio::time::timeout(LOOK_INTERVAL, first_write).await;
+    }
+
+    /// True once for each write to a path in which tasks had written nothing. It does not block.
+    fn take_first_write(&self) -> bool {
+        let Some(all) = self.records.try_lock().and_then(|it| it.clone()) else {
+            return false;
+        };
+        let mut unwritten = all
+            .iter()
+            .filter(|it| it.is_open && !it.listing.is_written());
+        unwritten.any(|it| self.writes.lock().take_write(&it.path))
     }
 
     /// Records the changes that only this daemon knows of, before it exits.

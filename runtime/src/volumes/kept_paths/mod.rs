@@ -10,6 +10,7 @@ mod holders;
 mod listing;
 mod looks;
 mod record;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -28,6 +29,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use tokio::sync::watch;
 use tree::{Tree, identity};
 use writes::Writes;
 use wsw_api::access::stack_of;
@@ -35,7 +37,7 @@ use wsw_api::labels::Labels;
 use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
-use wsw_api::volume::data::{self, Data};
+use wsw_api::volume::data::{self, Data, LocalData};
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 
@@ -57,6 +59,11 @@ pub(crate) struct KeptPaths {
     edits: Mutex<Edits>,
     /// About paths of running tasks on which the next task would wait.
     warnings: Mutex<Vec<Warning>>,
+    summaries: watch::Sender<Vec<LocalData>>,
+    /// Those of the volumes without a home, by the tasks that have them.
+    volumes: Mutex<BTreeMap<TaskId, Vec<LocalData>>>,
+    /// Held so that no summary replaces a later one.
+    summarizing: Mutex<()>,
 }
 
 impl Writer {
@@ -94,7 +101,7 @@ fn read(file: &Path) -> Result<Vec<Kept>> {
 
 impl KeptPaths {
     pub(crate) fn new(data_root: &Path) -> Arc<Self> {
-        Arc::new(Self {
+        let this = Self {
             file: data_root.join(RECORD),
             records: Mutex::default(),
             used: Mutex::default(),
@@ -102,7 +109,13 @@ impl KeptPaths {
             writes: Mutex::default(),
             edits: Mutex::default(),
             warnings: Mutex::default(),
-        })
+            summaries: watch::Sender::default(),
+            volumes: Mutex::default(),
+            summarizing: Mutex::default(),
+        };
+        // The first description of the node replaces what the swarm knows.
+        this.summarize();
+        Arc::new(this)
     }
 
     fn records(&self) -> Result<Arc<[Kept]>> {
@@ -321,6 +334,8 @@ impl KeptPaths {
         let written = written.and_then(|text| files::write_synced(file, &text, 0o600));
         written.map_err(|error| Error::io(format_args!("write {}", file.display()), &error))?;
         *records = Some(all.into());
+        drop(records);
+        self.summarize();
         Ok(())
     }
 }

@@ -52,6 +52,9 @@ pub(super) struct Kept {
     /// A task had it when something else took its place.
     #[serde(default)]
     pub is_replaced_in_use: bool,
+    /// It is on a file system that other nodes can have too.
+    #[serde(default)]
+    pub is_shared: bool,
 }
 
 /// Returns the directory that makes the tasks of a path wait for a restore. That of a single file is beside it.
@@ -111,6 +114,7 @@ impl Kept {
             listing,
             is_open: false,
             is_replaced_in_use: false,
+            is_shared: Tree::at(path).is_shared(),
             real,
         }
     }
@@ -141,10 +145,19 @@ impl Kept {
         self.path.try_exists().is_ok_and(|exists| !exists)
     }
 
+    pub fn is_gone_or_empty(&self) -> bool {
+        self.is_gone() || is_empty(&self.path)
+    }
+
+    /// True for a temporary path that a reboot has ended.
+    pub fn is_of_earlier_boot(&self) -> bool {
+        self.boot != boot_of(&self.path)
+    }
+
     /// Says what has become of the files of tasks.
     pub fn harm(&self, now: &Tree, seen: &Seen) -> Option<String> {
         // An empty directory is a person's wish to begin anew, or a queue that tasks have worked off.
-        if self.is_gone() || is_empty(&self.path) {
+        if self.is_gone_or_empty() {
             return None;
         }
 
@@ -192,7 +205,7 @@ impl Kept {
                 marker.display()
             ));
         }
-        if self.boot != boot_of(&self.path) {
+        if self.is_of_earlier_boot() {
             return None;
         }
         if let Some(disk) = self.unmounted() {

@@ -17,6 +17,8 @@ pub(super) struct Writes {
     queue: Option<OwnedFd>,
     /// The watches of each quiet path. Paths within each other share some.
     quiet: BTreeMap<PathBuf, BTreeSet<i32>>,
+    /// Paths that a write has ended the quiet of, since they were last watched.
+    written: BTreeSet<PathBuf>,
 }
 
 impl Writes {
@@ -24,6 +26,7 @@ impl Writes {
     pub fn watch(&mut self, path: &Path, directories: &[PathBuf]) {
         self.read_events();
         self.forget(path);
+        self.written.remove(path);
         if self.queue.is_none() {
             self.queue = inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).ok();
         }
@@ -42,6 +45,12 @@ impl Writes {
     pub fn is_quiet(&mut self, path: &Path) -> bool {
         self.read_events();
         self.quiet.contains_key(path)
+    }
+
+    /// True once after the write that has ended the quiet of a path.
+    pub fn take_write(&mut self, path: &Path) -> bool {
+        self.read_events();
+        self.written.remove(path)
     }
 
     pub fn forget(&mut self, path: &Path) {
@@ -73,6 +82,7 @@ impl Writes {
         let written = (self.quiet.iter()).filter(|it| has_overflowed || !it.1.is_disjoint(&fired));
         for path in Vec::from_iter(written.map(|it| it.0.clone())) {
             self.forget(&path);
+            self.written.insert(path);
         }
     }
 }

@@ -107,6 +107,7 @@ pub(super) fn assignments() -> Assignments {
         blocks_metadata: false,
         has_grants: false,
         routed_ports: None,
+        origin: None,
     };
     Assignments {
         gateway: Vec::new(),

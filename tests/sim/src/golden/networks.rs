@@ -188,6 +188,7 @@ pub fn assignments() -> Assignments {
         blocks_metadata: false,
         has_grants: false,
         routed_ports: None,
+        origin: None,
     };
     Assignments {
         tasks: vec![assigned],

@@ -321,6 +321,7 @@ pub fn description() -> Arc<NodeDescription> {
         addr: "10.0.0.3:2377".into(),
         issuer: issuer(),
         floating: Vec::new(),
+        local_data: Vec::new(),
     })
 }
 

@@ -145,11 +145,11 @@ impl Swarm {
         self.elect();
     }
 
-    /// Excuses the data of the nodes that a restored swarm has not heard of, and waits for no longer: they
-    /// are down, or no members. What its claims place on them still counts.
-    fn excuse_unheard(&self) {
+    /// Excuses the data of machines that are no members of a restored swarm, which cannot know of them: they have
+    /// joined after its backup, or a person has removed them. What its claims place on them still counts.
+    fn excuse_strangers(&self) {
         let unheard = self.hosts.iter().filter(|it| it.is_unheard);
-        for host in unheard.filter(|it| !self.store.awaited_nodes().contains(&it.node())) {
+        for host in unheard.filter(|it| self.store.node(&it.node()).is_none()) {
             let volumes = &host.tasks.volumes;
             for name in volumes.names() {
                 let is_known = self.store.volume_claim(name).is_some_and(|claim| {
@@ -236,7 +236,7 @@ impl Swarm {
                 println!("{}", self.describe());
             }
         }
-        self.excuse_unheard();
+        self.excuse_strangers();
         self.agenda.touch(&touched);
         self.sessions.touched(&self.store, &touched);
         self.sessions.set_fetches(self.agenda.take_fetches());

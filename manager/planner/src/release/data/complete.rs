@@ -3,7 +3,7 @@
 
 use super::{Fate, Line, Placed};
 use crate::release::difference;
-use crate::{Store, kept, volumes};
+use crate::{Store, anonymous, kept, volumes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use wsw_api::error::{Error, Result};
@@ -49,21 +49,19 @@ pub fn complete(
     }
     let service = view.service_by_name(&spec.annotations.name).map(|it| &**it);
     let current = service.map(|it| &*it.spec);
-    let targets = anonymous(spec, current, hints);
-    // An unchanged service is restarted only to keep anonymous volumes that its next task would lose.
+    let mut targets = anonymous_targets(spec, current, hints);
+    // The claims keep the volumes that no spec could name: those of a global service, or of many replicas.
+    if service.is_some_and(|it| adopted(view, it).is_none() && anonymous::are_all_claimed(view, it))
+    {
+        let mount = |target: &str| current.and_then(|it| kept::mount_at(it, target));
+        targets.retain(|target| mount(target).is_some_and(kept::is_named_by_release));
+    }
+    // An unchanged service is restarted only to give its anonymous volumes lasting names.
     let can_adopt = |service: &Service| {
         !targets.is_empty() && !spec.mode.is_job() && adopted(view, service).is_some()
     };
     if service.is_some_and(|it| difference(&it.spec, spec).is_empty() && !can_adopt(it)) {
-        let warn = |target| {
-            format!(
-                "the anonymous volume at {target} lasts only as long as its task; deploy any change of the service to keep it, or mark it as a cache with the label {SCOPE}=node"
-            )
-        };
-        return Remarks {
-            warnings: targets.iter().map(warn).collect(),
-            doubts: Vec::new(),
-        };
+        return Remarks::default();
     }
     // Clients choose `start-first` by themselves only for a service without such a mount.
     let mut mounts = spec.task.container.mounts.iter();
@@ -152,6 +150,10 @@ pub fn keep_stopped(
     own_volume: &dyn Fn(TaskId, &str) -> String,
 ) -> Result<BTreeMap<String, NodeId>> {
     let mut placed = Placed::default();
+    if anonymous::are_all_claimed(view, service) {
+        return Ok(placed.claims);
+    }
+
     leave_behind(view, service, &declared, own_volume, &mut placed);
     if placed.lines.is_empty() {
         return Ok(placed.claims);
@@ -160,7 +162,7 @@ pub fn keep_stopped(
         image_volumes: Some(declared),
         ..Hints::default()
     };
-    let targets = anonymous(spec, None, &hints);
+    let targets = anonymous_targets(spec, None, &hints);
     let listed = targets.join(", ");
     match name_volumes(view, spec, targets, &hints, own_volume).is_empty() {
         true => Ok(placed.claims),
@@ -214,28 +216,41 @@ pub fn leave_behind(
         image_volumes: Some(declared.to_vec()),
         ..Hints::default()
     };
-    for target in anonymous(&service.spec, None, &hints) {
+    let mut leave = |name: String, node| {
+        if view.volume_claim(&name).is_none() {
+            placed.claims.insert(name.clone(), node);
+        }
+        placed.lines.insert(Line {
+            fate: Fate::Left,
+            data: Data::Volume(name),
+            node: Some(node),
+            bytes: None,
+        });
+    };
+
+    let claimed = anonymous::claims(view, service, None);
+    for claim in claimed.filter(|claim| view.node(&claim.node).is_some()) {
+        leave(claim.name.clone(), claim.node);
+    }
+    for target in anonymous_targets(&service.spec, None, &hints) {
         for task in volumes::last_users(view, service) {
             let Some(node) = task.node.filter(|node| view.node(node).is_some()) else {
                 continue;
             };
-            let name = own_volume(task.id, &target);
-            if view.volume_claim(&name).is_none() {
-                placed.claims.insert(name.clone(), node);
+            if anonymous::of_task(view, task).next().is_none() {
+                leave(own_volume(task.id, &target), node);
             }
-            placed.lines.insert(Line {
-                fate: Fate::Left,
-                data: Data::Volume(name),
-                node: Some(node),
-                bytes: None,
-            });
         }
     }
 }
 
 /// Returns the targets of the anonymous volumes that are to be kept: those of the spec, then those of its
 /// image. The running spec stands in for an image that cannot be read.
-fn anonymous(spec: &ServiceSpec, current: Option<&ServiceSpec>, hints: &Hints) -> Vec<String> {
+fn anonymous_targets(
+    spec: &ServiceSpec,
+    current: Option<&ServiceSpec>,
+    hints: &Hints,
+) -> Vec<String> {
     let (container, labels) = (&spec.task.container, &spec.annotations.labels);
     let listed = container.mounts.iter().filter(|mount| {
         kept::is_anonymous(mount)
@@ -267,7 +282,9 @@ fn anonymous(spec: &ServiceSpec, current: Option<&ServiceSpec>, hints: &Hints) -
 /// Returns the task of each slot whose anonymous volumes the service takes over; none if it cannot.
 fn adopted(view: &Store, service: &Service) -> Option<BTreeMap<u32, TaskId>> {
     let last = volumes::last_users(view, service).into_iter();
-    let tasks: BTreeMap<u32, TaskId> = last.map(|task| (task.slot, task.id)).collect();
+    let mut tasks = BTreeMap::from_iter(last.map(|task| (task.slot, task.id)));
+    let claimed = anonymous::claims(view, service, None).filter_map(|it| it.anonymous.as_ref());
+    tasks.extend(claimed.map(|it| (it.slot, it.origin)));
     let is_replicated = matches!(service.spec.mode, ServiceMode::Replicated { .. });
     (tasks.is_empty() || (is_replicated && tasks.len() <= MAX_ADOPTED)).then_some(tasks)
 }

@@ -4,10 +4,11 @@
 
 use super::{Fate, Line, Placed, Survey};
 use crate::{Store, kept, volumes};
+use std::collections::BTreeSet;
 use wsw_api::access::{Kind, Name, nearest_stack, stack_of};
 use wsw_api::labels::{BACKUP_PATHS, SCOPE};
 use wsw_api::spec::{Mount, MountKind, ServiceSpec};
-use wsw_api::volume::data::Data;
+use wsw_api::volume::data::{Content, Data, LocalData, NameDigest};
 
 fn written(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
     let mounts = spec.task.container.mounts.iter();
@@ -136,6 +137,47 @@ fn forgotten_path(view: &Store, survey: &Survey, placed: &Placed) -> Option<Stri
     ))
 }
 
+/// Finds the data that removed services have left in a path of a node that does not answer, while a release
+/// begins with that path on another node, or with other data.
+fn unreachable_path(
+    view: &Store,
+    (survey, placed): (&Survey, &Placed),
+    specs: &[&ServiceSpec],
+) -> Option<String> {
+    let running = view.services_of(&survey.stack);
+    let in_use = BTreeSet::from_iter(running.flat_map(|it| kept::written_paths(&it.spec)));
+    let written = BTreeSet::from_iter(specs.iter().flat_map(|it| kept::written_paths(it)));
+    let is_removed = view.services_of(&survey.stack).next().is_none();
+    let begins = |line: &&Line| match line.data {
+        Data::Path(_) => {
+            matches!(line.fate, Fate::New | Fate::Kept)
+                && written.contains(&line.data)
+                && !in_use.contains(&line.data)
+        }
+        _ => line.fate == Fate::New,
+    };
+
+    placed.lines.iter().filter(begins).find_map(|line| {
+        let digest = NameDigest::of(line.data.name());
+        let is_left = |used: &LocalData| {
+            let is_of_stack = is_removed && used.stack.as_ref() == Some(&survey.stack);
+            used.content != Content::Missing
+                && view.service(&used.service).is_none()
+                && (is_of_stack || used.name == digest)
+        };
+        let silent = view
+            .nodes()
+            .filter(|it| !survey.answers.contains_key(&it.id));
+        let mut others = silent.filter(|it| Some(it.id) != line.node);
+        let node = others.find(|it| it.description.local_data.iter().any(is_left))?;
+        Some(format!(
+            "{} begins anew, and the earlier data is in a path on {}, from where no answer comes",
+            line.data,
+            volumes::node_name(view, &node.id)
+        ))
+    })
+}
+
 /// Returns what is doubtful about the next versions of a stack's services.
 pub fn doubts<'a>(
     view: &Store,
@@ -151,7 +193,9 @@ pub fn doubts<'a>(
         all.extend(taken_paths((view, survey), old, new));
         Vec::from_iter(all.iter().map(|it| format!("service {name}: {it}")))
     };
-    let all = specs.into_iter().flat_map(of_service);
+    let specs = Vec::from_iter(specs);
+    let all = specs.iter().copied().flat_map(of_service);
+    let all = all.chain(unreachable_path(view, (survey, placed), &specs));
     let all = all.chain(replaced_paths(survey, placed));
     let all = all.chain(forgotten_path(view, survey, placed));
     all.chain(forgotten(view, &survey.stack, placed)).collect()

@@ -9,9 +9,11 @@ use crate::volumes::{self, node_name};
 use crate::{Store, kept, strays};
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use wsw_api::feature::{Feature, announced};
 use wsw_api::id::NodeId;
 use wsw_api::labels::SCOPE;
-use wsw_api::object::Service;
+use wsw_api::object::{Node, Service};
 use wsw_api::spec::{ServiceMode, ServiceSpec};
 use wsw_api::volume::data::{Data, Found, Use};
 
@@ -282,16 +284,6 @@ pub(super) fn locate(
         |why: String| warnings.insert(format!("service {service}: {why}; {}", remedy(data)));
     let known = known(view, before, unit, it);
     if let Some(location) = known {
-        if unit.is_untouched()
-            && is_path
-            && it.writes
-            && !it.is_per_node
-            && unit.suitable(view).len() > 1
-        {
-            warn(format!(
-                "a new task can start on a node that lacks the files of {data}"
-            ));
-        }
         return Ok(location);
     }
     if let Some(location) = on_storage(view, survey, unit, data) {
@@ -327,11 +319,13 @@ pub(super) fn locate(
             "the version of wsw on {old} cannot say whether {data} is there"
         ));
     }
-    // The swarm forgets a removed stack's paths. A refusal would let one absent node stop every new project.
-    let silent = view.nodes().map(|node| node.id);
-    let silent: BTreeSet<_> = silent
-        .filter(|node| !survey.answers.contains_key(node))
-        .collect();
+    // Other nodes have said which paths have data. A refusal would let one absent node stop every new project.
+    let says_nothing = |node: &&Arc<Node>| {
+        !view.knows(Feature::UnnamedData)
+            || announced(&node.description) < Feature::UnnamedData.level()
+    };
+    let silent = view.nodes().filter(says_nothing).map(|node| node.id);
+    let silent = BTreeSet::from_iter(silent.filter(|node| !survey.answers.contains_key(node)));
     let is_empty = !survey.holders(data).any(|(_, found)| found.has_files);
     if is_path && is_empty && !silent.is_empty() && !unit.names_a_node() {
         let silent = names(view, &silent);

@@ -1,6 +1,6 @@
 //! Tests of the data that releases keep: its names, its nodes, and the refusals.
 
-use super::{Answer, Hints, Survey, complete, place, questions};
+use super::{Answer, Hints, Survey, complete, doubts, place, questions};
 use crate::fixture::{World, node_id};
 use crate::release::tests::{begin, finish, service};
 use crate::volumes::{Mounted, node_name};
@@ -8,7 +8,7 @@ use wsw_api::control::Write;
 use wsw_api::labels::SCOPE;
 use wsw_api::object::NodeState;
 use wsw_api::spec::{ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
-use wsw_api::volume::data::Found;
+use wsw_api::volume::data::{Content, Found, LocalData, NameDigest};
 
 /// Three nodes, with what each has on its disk.
 struct Site {
@@ -17,6 +17,7 @@ struct Site {
     external: Vec<&'static str>,
     hints: Hints,
     warnings: Vec<String>,
+    doubts: Vec<String>,
 }
 
 fn files() -> Found {
@@ -56,6 +57,7 @@ impl Site {
                 ..Hints::default()
             },
             warnings: Vec::new(),
+            doubts: Vec::new(),
         }
     }
 
@@ -96,6 +98,7 @@ impl Site {
         }
         let placed = place(&view, &survey, &mut specs.iter_mut().collect::<Vec<_>>());
         let placed = placed.map_err(|error| error.message)?;
+        self.doubts = doubts(&view, (&survey, &placed), &specs, false);
         for (name, node) in placed.claims {
             self.world.write(Write::ClaimVolume { name, node }).unwrap();
         }
@@ -304,15 +307,32 @@ fn path_of_a_silent_node_is_not_left_for_that_of_the_client() {
 }
 
 #[test]
-fn new_path_on_the_node_of_the_client_names_the_silent_nodes() {
-    for (holder, warns) in [(2, true), (3, false)] {
-        let mut site = Site::new(&[(holder, "/srv/rows", files())]);
+fn path_that_a_removed_stack_has_left_on_a_silent_node_is_a_doubt() {
+    for (path, stack, content, is_doubt) in [
+        ("/srv/rows", "other", Content::Written, true),
+        ("/home/ana/rows", "app", Content::Written, true),
+        ("/srv/rows", "app", Content::Unwritten, true),
+        ("/srv/rows", "app", Content::Missing, false),
+        ("/home/ana/rows", "other", Content::Written, false),
+    ] {
+        let mut site = Site::new(&[]);
+        site.world.set_node(2, |node| {
+            std::sync::Arc::make_mut(&mut node.description).local_data = vec![LocalData {
+                name: NameDigest::of(path),
+                service: Default::default(),
+                stack: Some(stack.to_owned()),
+                content,
+            }];
+        });
         site.world.node_status(2, NodeState::Down);
         let mut db = service("db", &["/srv/rows"]);
         crate::kept::pin(&mut db, node_id(3));
-        site.deploy(vec![db]).unwrap();
-        let said = site.warnings.concat();
-        assert_eq!(said.contains("starts empty, and n2"), warns, "{said}");
+
+        site.deploy(vec![db.clone()]).unwrap();
+        let said = site.doubts.concat();
+        assert_eq!(said.contains("in a path on n2"), is_doubt, "{path}: {said}");
+        site.deploy(vec![changed(db)]).unwrap();
+        assert!(site.doubts.is_empty() && site.warnings.is_empty());
     }
 }
 

@@ -4,6 +4,7 @@ use super::Container;
 use wsw_api::TaskId;
 use wsw_api::mount::clean;
 use wsw_api::spec::{Mount, MountKind};
+use wsw_api::volume::OWNER;
 use wsw_engine_types::container as api;
 
 impl Container<'_> {
@@ -40,10 +41,20 @@ impl Container<'_> {
         asked.into_iter().chain(own).collect()
     }
 
+    /// Returns the name of a task's anonymous volume, which an earlier task of its slot may have created.
+    fn anonymous_volume(&self, task: TaskId, target: &str) -> String {
+        let used = self.volumes.iter().filter(|it| it.users.contains(&task));
+        let mut inherited = used.filter_map(|volume| {
+            let origin = volume.labels.get(OWNER)?.parse().ok()?;
+            Some(self.backend.own_volume(origin, target)).filter(|name| *name == volume.name)
+        });
+        (inherited.next()).unwrap_or_else(|| self.backend.own_volume(task, target))
+    }
+
     /// Converts a mount of this container or, for volumes that it shares, of another one.
     pub(super) fn mount(&self, task: TaskId, mount: &Mount) -> api::MountPoint {
         let volume = (mount.kind == MountKind::Volume).then(|| match mount.source.as_str() {
-            "" => self.backend.own_volume(task, &mount.target),
+            "" => self.anonymous_volume(task, &mount.target),
             name => self.expanded(name),
         });
         let source = match (&volume, mount.kind) {

@@ -1,0 +1,161 @@
+//! Anonymous volumes that go from one task of a slot to the next.
+//!
+//! ```text
+//!   a task starts ─> its node reports them ─> claims that name the slot ─> the next task gets their origin
+//! ```
+//! Owns: which services keep theirs, and the slots that these claims name.
+//! Invariant: the claims of a slot are those of the volumes on which its newest task has started.
+
+use crate::Store;
+use crate::volumes;
+use std::sync::Arc;
+use wsw_api::access::{Kind, Name};
+use wsw_api::entry::Change;
+use wsw_api::feature::Feature;
+use wsw_api::id::{NodeId, ServiceId, TaskId, VolumeId};
+use wsw_api::object::Service;
+use wsw_api::spec::ServiceSpec;
+use wsw_api::task::Task;
+use wsw_api::volume::{
+    AnonymousVolume, ClaimState, MAX_CLAIMS, SlotOfVolume, VolumeClaim, settings,
+};
+
+/// True if the anonymous volumes of a service get claims. Each run of a job begins anew.
+pub(crate) fn are_kept(view: &Store, spec: &ServiceSpec) -> bool {
+    !spec.mode.is_job()
+        && !settings::is_per_node([&spec.annotations.labels])
+        && view.knows(Feature::UnnamedData)
+        && view.claims_volumes()
+}
+
+/// Returns the claims of one slot, or of all; none while the service calls its volumes a cache.
+pub(crate) fn claims<'a>(
+    view: &'a Store,
+    service: &'a Service,
+    slot: Option<u32>,
+) -> impl Iterator<Item = &'a Arc<VolumeClaim>> {
+    let all = view.anonymous_claims(service.id, slot);
+    all.filter(|_| !settings::is_per_node([&service.spec.annotations.labels]))
+}
+
+/// Returns the claims of a task's slot. A global service has a slot on each node.
+pub(crate) fn of_task<'a>(
+    view: &'a Store,
+    task: &'a Task,
+) -> impl Iterator<Item = &'a Arc<VolumeClaim>> {
+    let service = view.service(&task.service).into_iter();
+    service.flat_map(move |service| {
+        let is_own = |claim: &&Arc<VolumeClaim>| {
+            !service.spec.mode.is_global() || Some(claim.node) == task.node
+        };
+        claims(view, service, Some(task.slot)).filter(is_own)
+    })
+}
+
+/// True if tasks of a service have run, and each one's slot has claims.
+pub(crate) fn are_all_claimed(view: &Store, service: &Service) -> bool {
+    let all = view.tasks_of_service(&service.id);
+    let mut started = all.filter(|task| volumes::has_run(task)).peekable();
+    started.peek().is_some() && started.all(|task| of_task(view, task).next().is_some())
+}
+
+/// Returns the task whose anonymous volumes a task gets; none if they end with it.
+pub(crate) fn origin(view: &Store, task: &Task) -> Option<TaskId> {
+    let inherited = of_task(view, task).find_map(|claim| claim.anonymous.as_ref());
+    let is_first = || (view.service(&task.service)).is_some_and(|it| are_kept(view, &it.spec));
+    (inherited.map(|it| it.origin)).or_else(|| is_first().then_some(task.id))
+}
+
+fn with_slot(claim: &VolumeClaim, slot: Option<SlotOfVolume>) -> Change {
+    Change::PutVolumeClaim(Arc::new(VolumeClaim {
+        anonymous: slot.map(Box::new),
+        ..claim.clone()
+    }))
+}
+
+/// Returns the ID in the name of an anonymous volume. So a report that is repeated makes the same claim.
+fn id_of(name: &str) -> Option<VolumeId> {
+    let is_anonymous = name.len() == 64 && wsw_api::reference::is_hex(name);
+    let digits = name.get(..32).filter(|_| is_anonymous)?;
+    let id = u128::from_str_radix(digits, 16).ok()?;
+    Some(VolumeId::from_bytes(id.to_be_bytes()))
+}
+
+/// False for an origin that would give the tasks of a slot the volumes of another one.
+fn may_have(view: &Store, task: &Task, named: TaskId) -> bool {
+    let is_foreign = |service, slot| (service, slot) != (task.service, task.slot);
+    let is_claimed_elsewhere = || {
+        let mut all = view.volume_claims().filter_map(|it| it.anonymous.as_ref());
+        all.any(|it| it.origin == named && is_foreign(it.service, it.slot))
+    };
+    named == task.id
+        || origin(view, task) == Some(named)
+        || !((view.task(&named)).is_some_and(|it| is_foreign(it.service, it.slot))
+            || is_claimed_elsewhere())
+}
+
+/// Returns the changes that claim a reported volume; none if that is not this node's to ask, or too late.
+pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<Vec<Change>> {
+    let task = view.task(&row.task).filter(|it| it.node == Some(node))?;
+    let is_global = view.service(&task.service)?.spec.mode.is_global();
+    let is_successor = |other: &&Arc<Task>| {
+        other.meta.created_at > task.meta.created_at
+            && other.is_placed()
+            && (!is_global || other.node == task.node)
+    };
+    let mut slot = view.tasks_of_slot(&task.service, task.slot);
+    let is_wanted = origin(view, task).is_some()
+        && may_have(view, task, row.origin)
+        && !slot.any(|it| is_successor(&it));
+    let id = id_of(&row.name).filter(|_| is_wanted)?;
+
+    let state = match is_global {
+        true => ClaimState::PerNode,
+        false => ClaimState::Unconfirmed,
+    };
+    let claim = match view.volume_claim(&row.name) {
+        Some(known) if known.node == node && known.anonymous.is_none() => VolumeClaim::clone(known),
+        None if view.volume_claims().len() < MAX_CLAIMS => {
+            VolumeClaim::new(row.name, id, node, state)
+        }
+        _ => return None,
+    };
+    let own = SlotOfVolume {
+        service: task.service,
+        slot: task.slot,
+        origin: row.origin,
+        is_orphan: false,
+    };
+    let new = with_slot(&claim, Some(own));
+
+    // The task has not got these, so they have older data. Only a person removes them.
+    let is_earlier =
+        |it: &&Arc<VolumeClaim>| (it.anonymous.as_ref()).is_some_and(|it| it.origin != own.origin);
+    let earlier = of_task(view, task).filter(is_earlier);
+    Some(earlier.map(|it| with_slot(it, None)).chain([new]).collect())
+}
+
+/// Returns what has to change in the claims of a service, which may be removed.
+pub(crate) fn changes(view: &Store, id: ServiceId) -> Vec<Change> {
+    let next = |claim: &Arc<VolumeClaim>| {
+        let own = **claim.anonymous.as_ref()?;
+        let Some(service) = view.service(&id) else {
+            let orphan = SlotOfVolume {
+                is_orphan: true,
+                ..own
+            };
+            return (!own.is_orphan).then(|| with_slot(claim, Some(orphan)));
+        };
+        // Its tasks use other volumes meanwhile, so the slot must not return to this one later.
+        if settings::is_per_node([&service.spec.annotations.labels]) {
+            return Some(with_slot(claim, None));
+        }
+
+        let name = Name::new(Kind::Volume, claim.name.as_str());
+        let stack = view
+            .guarded_stack(&id)
+            .filter(|_| view.owner(&name).is_none())?;
+        Some(Change::SetOwners(vec![(name, Some(stack.to_owned()))]))
+    };
+    view.anonymous_claims(id, None).filter_map(next).collect()
+}

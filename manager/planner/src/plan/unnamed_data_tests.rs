@@ -1,0 +1,312 @@
+//! Tests of the data that no spec names as a volume: anonymous volumes, and paths that tasks have written to.
+
+use super::claim_tests::{PRESENT, database, report, set_availability, wanted};
+use crate::anonymous;
+use crate::fixture::{World, node_id, spec};
+use std::sync::Arc;
+use wsw_api::control::Write;
+use wsw_api::id::{ServiceId, TaskId};
+use wsw_api::labels::{SCOPE, WRITERS};
+use wsw_api::object::NodeState;
+use wsw_api::spec::{Availability, Mount, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
+use wsw_api::task::Task;
+use wsw_api::volume::AnonymousVolume;
+use wsw_api::volume::data::{Content, LocalData, NameDigest};
+
+const PATH: &str = "/srv/rows";
+
+fn name(digit: char) -> String {
+    digit.to_string().repeat(64)
+}
+
+fn runnable(world: &World, service: ServiceId) -> Vec<Arc<Task>> {
+    let all = world.store.tasks_of_service(&service);
+    all.filter(|it| it.is_runnable()).cloned().collect()
+}
+
+/// Lets the node of a task report a volume. Returns true if that is claimed then.
+fn announce(world: &mut World, task: &Task, origin: TaskId, digit: char) -> bool {
+    let row = AnonymousVolume {
+        name: name(digit),
+        task: task.id,
+        origin,
+    };
+    let changes = anonymous::claim(&world.store, task.node.unwrap(), row);
+    changes.map(|changes| world.apply(changes)).is_some()
+}
+
+/// Two nodes. The first task of the service runs on the first one, on the anonymous volume `aaa…`.
+fn with_anonymous_volume(spec: ServiceSpec) -> (World, ServiceId, TaskId) {
+    let mut world = World::latest(2);
+    let id = world.create(spec);
+    world.settle();
+    let first = runnable(&world, id).remove(0);
+    assert!(announce(&mut world, &first, first.id, 'a'));
+    report(&mut world, &name('a'), PRESENT);
+    (world, id, first.id)
+}
+
+fn replace_tasks(world: &mut World, service: ServiceId) {
+    world.update(service, |spec| spec.task.container.image.push('2'));
+}
+
+fn is_orphan(world: &World) -> Option<bool> {
+    let claim = world.store.volume_claim(&name('a')).unwrap();
+    claim.anonymous.as_ref().map(|it| it.is_orphan)
+}
+
+fn set_label(world: &mut World, service: ServiceId, label: &str, value: &str) {
+    world.update(service, |spec| {
+        spec.annotations.labels.insert(label.into(), value.into());
+    });
+}
+
+#[test]
+fn the_next_task_gets_the_anonymous_volume_or_waits_for_its_node() {
+    let (mut world, id, first) = with_anonymous_volume(spec("db", 1));
+    replace_tasks(&mut world, id);
+    world.settle();
+    let second = runnable(&world, id).remove(0);
+    assert_ne!(second.id, first);
+    assert_eq!(wanted(&world, id), "1 n1 running running");
+    assert_eq!(anonymous::origin(&world.store, &second), Some(first));
+
+    set_availability(&mut world, 1, Availability::Drain);
+    assert!(wanted(&world, id).contains("is on n1, which is drained"));
+    set_label(&mut world, id, SCOPE, "node");
+    world.settle();
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+    assert_eq!(
+        anonymous::origin(&world.store, &runnable(&world, id)[0]),
+        None
+    );
+
+    // The slot does not return to the older data.
+    set_availability(&mut world, 1, Availability::Active);
+    set_label(&mut world, id, SCOPE, "cluster");
+    world.settle();
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+    assert_eq!(is_orphan(&world), None);
+}
+
+#[test]
+fn two_tasks_never_write_to_one_anonymous_volume() {
+    for mode in [ServiceMode::Replicated { replicas: 1 }, ServiceMode::Global] {
+        let update = Some(UpdateConfig {
+            order: UpdateOrder::StartFirst,
+            ..UpdateConfig::default()
+        });
+        let (mut world, id, first) = with_anonymous_volume(ServiceSpec {
+            mode,
+            update,
+            ..spec("db", 1)
+        });
+        replace_tasks(&mut world, id);
+        let on_home = || {
+            runnable(&world, id)
+                .into_iter()
+                .filter(|it| it.node == Some(node_id(1)))
+        };
+        assert_eq!(on_home().count(), 1, "{}", world.show(id));
+
+        world.settle();
+        for task in runnable(&world, id) {
+            let origin = if task.node == Some(node_id(1)) {
+                first
+            } else {
+                task.id
+            };
+            assert_eq!(anonymous::origin(&world.store, &task), Some(origin));
+        }
+    }
+}
+
+#[test]
+fn two_tasks_overlap_on_their_data_if_the_service_says_so() {
+    let update = Some(UpdateConfig {
+        order: UpdateOrder::StartFirst,
+        ..UpdateConfig::default()
+    });
+    for (writers, running) in [("one", 1), ("many", 2)] {
+        let (anonymous, id, _) = with_anonymous_volume(spec("db", 1));
+        for (mut world, id) in [(anonymous, id), on_path(Content::Written), database()] {
+            set_label(&mut world, id, WRITERS, writers);
+            world.update(id, |spec| spec.update.clone_from(&update));
+            replace_tasks(&mut world, id);
+            world.plan();
+            assert_eq!(runnable(&world, id).len(), running, "{}", world.show(id));
+        }
+    }
+}
+
+#[test]
+fn each_replica_has_its_own_anonymous_volume() {
+    let (mut world, id, first) = with_anonymous_volume(spec("web", 2));
+    let second = runnable(&world, id).remove(1);
+    assert!(!announce(&mut world, &second, first, 'b'));
+    assert!(announce(&mut world, &second, second.id, 'b'));
+
+    replace_tasks(&mut world, id);
+    world.settle();
+    let tasks = runnable(&world, id).into_iter();
+    let origins = Vec::from_iter(tasks.filter_map(|it| anonymous::origin(&world.store, &it)));
+    assert_eq!(origins, [first, second.id]);
+}
+
+#[test]
+fn only_the_newest_task_of_a_slot_claims_and_only_its_own_volumes() {
+    let (mut world, id, first) = with_anonymous_volume(spec("db", 1));
+    let old = runnable(&world, id).remove(0);
+    assert!(!announce(&mut world, &old, first, 'z'));
+
+    world.now = world.now.after(1);
+    replace_tasks(&mut world, id);
+    world.settle();
+    assert!(!announce(&mut world, &old, first, 'b'));
+
+    // It has started without the earlier volume, as on a node of the last release.
+    let new = runnable(&world, id).remove(0);
+    assert!(announce(&mut world, &new, new.id, 'b'));
+    assert_eq!(anonymous::origin(&world.store, &new), Some(new.id));
+    assert_eq!(is_orphan(&world), None);
+}
+
+#[test]
+fn the_claim_of_an_anonymous_volume_outlives_its_service() {
+    let (mut world, id, _) = with_anonymous_volume(spec("db", 1));
+    assert_eq!(is_orphan(&world), Some(false));
+    world.write(Write::RemoveService { id }).unwrap();
+    world.settle();
+    assert_eq!(is_orphan(&world), Some(true));
+}
+
+fn with_path(name: &str) -> ServiceSpec {
+    let mut spec = spec(name, 1);
+    spec.task.container.mounts.push(Mount {
+        source: PATH.into(),
+        target: "/data".into(),
+        ..Mount::default()
+    });
+    spec
+}
+
+fn describe(world: &mut World, node: u64, service: ServiceId, content: Content) {
+    world.set_node(node, |node| {
+        Arc::make_mut(&mut node.description).local_data = vec![LocalData {
+            name: NameDigest::of(PATH),
+            service,
+            stack: None,
+            content,
+        }];
+    });
+}
+
+/// Two nodes. The service runs on the second one, which says this of its path.
+fn on_path(content: Content) -> (World, ServiceId) {
+    let mut world = World::latest(2);
+    set_availability(&mut world, 1, Availability::Pause);
+    let id = world.create(with_path("db"));
+    world.settle();
+    set_availability(&mut world, 1, Availability::Active);
+    describe(&mut world, 2, id, content);
+    (world, id)
+}
+
+#[test]
+fn a_task_waits_for_the_node_of_its_path_once_that_has_had_data() {
+    for (content, waits) in [
+        (Content::Unwritten, false),
+        (Content::Written, true),
+        (Content::Missing, true),
+    ] {
+        let (mut world, id) = on_path(content);
+        replace_tasks(&mut world, id);
+        world.settle();
+        assert_eq!(wanted(&world, id), "1 n2 running running");
+
+        world.node_status(2, NodeState::Down);
+        world.settle();
+        let tasks = wanted(&world, id);
+        assert_eq!(tasks.contains("path /srv/rows is on n2"), waits, "{tasks}");
+        assert_eq!(tasks == "1 n1 running running", !waits, "{tasks}");
+    }
+}
+
+#[test]
+fn a_constraint_or_the_scope_lets_a_service_leave_its_path() {
+    let changes: [fn(&mut ServiceSpec); 2] = [
+        |spec| spec.task.placement.constraints = vec!["node.hostname!=n2".into()],
+        |spec| drop(spec.annotations.labels.insert(SCOPE.into(), "node".into())),
+    ];
+    for change in changes {
+        let (mut world, id) = on_path(Content::Written);
+        set_availability(&mut world, 2, Availability::Drain);
+        world.update(id, change);
+        world.settle();
+        assert_eq!(wanted(&world, id), "1 n1 running running");
+    }
+}
+
+#[test]
+fn a_service_that_is_created_again_finds_the_data_in_its_path() {
+    for (content, node) in [(Content::Written, "n2"), (Content::Missing, "n1")] {
+        let (mut world, id) = on_path(content);
+        world.write(Write::RemoveService { id }).unwrap();
+        world.settle();
+        let again = world.create(with_path("db"));
+        world.settle();
+        assert_eq!(wanted(&world, again), format!("1 {node} running running"));
+    }
+}
+
+#[test]
+fn a_replica_stays_with_its_data_and_further_ones_go_elsewhere() {
+    let (mut world, id) = on_path(Content::Written);
+    world.update(id, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 2 }
+    });
+    world.settle();
+    assert_eq!(
+        wanted(&world, id),
+        "1 n2 running running, 2 n1 running running"
+    );
+
+    set_availability(&mut world, 2, Availability::Drain);
+    let tasks = wanted(&world, id);
+    assert!(
+        tasks.starts_with("1 - ") && tasks.contains("is on n2"),
+        "{tasks}"
+    );
+}
+
+#[test]
+fn a_node_with_the_data_of_a_path_is_removed_only_by_force() {
+    let (mut world, _) = on_path(Content::Written);
+    world.node_status(2, NodeState::Down);
+    world.settle();
+    let mut remove = |force| {
+        world.write(Write::RemoveNode {
+            id: node_id(2),
+            force,
+        })
+    };
+    let refusal = remove(false).unwrap_err().message;
+    assert!(
+        refusal.contains("service db in path /srv/rows"),
+        "{refusal}"
+    );
+    remove(true).unwrap();
+}
+
+#[test]
+fn a_drain_waits_for_what_a_task_writes_as_it_stops() {
+    let (mut world, id) = on_path(Content::Unwritten);
+    set_availability(&mut world, 2, Availability::Drain);
+    assert!(wanted(&world, id).contains("is on n2"));
+
+    world.set_node(2, |node| {
+        Arc::make_mut(&mut node.description).local_data.clear()
+    });
+    world.settle();
+    assert_eq!(wanted(&world, id), "1 n1 running running");
+}

@@ -1,0 +1,33 @@
+//! Volumes without a home that services write to. Each node has its own, so a slot stays with this node's.
+
+use super::Volumes;
+use crate::executor::TaskRequest;
+use wsw_api::volume::data::{self, Content, Data, LocalData, NameDigest};
+use wsw_api::volume::settings;
+
+impl Volumes {
+    /// Tells the swarm of those that a task has, until the task is removed. Blocking.
+    pub(crate) fn note_homeless(&self, request: &TaskRequest) {
+        if request.standalone.is_some() {
+            return;
+        }
+        let state = self.lock();
+        let is_homeless = |name: &str| {
+            state.claims.any(name).is_none_or(|claim| !claim.binds())
+                && (state.volumes.get(name))
+                    .is_some_and(|it| it.options.is_empty() && !settings::is_per_node([&it.labels]))
+        };
+        let uses = data::uses(&request.spec.container, &request.service_labels);
+        let written = uses.iter().filter(|it| it.writes && !it.is_per_node);
+        let own = written.filter(|it| matches!(&it.data, Data::Volume(name) if is_homeless(name)));
+        let rows = Vec::from_iter(own.map(|it| LocalData {
+            name: NameDigest::of(it.data.name()),
+            service: request.service,
+            stack: None,
+            content: Content::Written,
+        }));
+
+        drop(state);
+        self.kept.set_volumes(request.task, rows);
+    }
+}

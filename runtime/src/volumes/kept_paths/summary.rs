@@ -1,0 +1,56 @@
+//! What the swarm is told of the paths, so that it starts no service on another node without their files.
+
+use super::KeptPaths;
+use super::record::Kept;
+use tokio::sync::watch;
+use wsw_api::TaskId;
+use wsw_api::volume::data::{Content, LocalData, NameDigest};
+
+/// Returns nothing for a path whose service can run anywhere.
+fn summary(record: &Kept) -> Option<LocalData> {
+    let content = match record.listing.has_data() {
+        _ if record.is_shared || record.is_of_earlier_boot() => return None,
+        false if record.is_open => Content::Unwritten,
+        false => return None,
+        true if record.is_gone_or_empty() => Content::Missing,
+        true => Content::Written,
+    };
+    Some(LocalData {
+        name: NameDigest::of(record.path.to_str()?),
+        service: record.writer.service,
+        stack: record.writer.stack.clone(),
+        content,
+    })
+}
+
+impl KeptPaths {
+    /// It does not block.
+    pub(crate) fn summaries(&self) -> watch::Receiver<Vec<LocalData>> {
+        self.summaries.subscribe()
+    }
+
+    /// Adds the volumes without a home that a task writes to.
+    pub(crate) fn set_volumes(&self, task: TaskId, rows: Vec<LocalData>) {
+        let is_news = match rows.is_empty() {
+            true => self.volumes.lock().remove(&task).is_some(),
+            false => self.volumes.lock().insert(task, rows.clone()) != Some(rows),
+        };
+        if is_news {
+            self.summarize();
+        }
+    }
+
+    /// Compares the records with the disk, and publishes the result if it is news.
+    pub(super) fn summarize(&self) {
+        let _turn = self.summarizing.lock();
+        let Ok(records) = self.records() else { return };
+        let mut all = Vec::from_iter(records.iter().filter_map(summary));
+        all.extend(self.volumes.lock().values().flatten().cloned());
+        all.sort();
+        all.dedup();
+
+        if *self.summaries.borrow() != all {
+            self.summaries.send_replace(all);
+        }
+    }
+}
