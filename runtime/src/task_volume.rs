@@ -28,7 +28,8 @@ pub(crate) fn take(
         options: driver.options,
     };
     if mount.source.is_empty() && request.origin.is_some() && is_inheritable(mount) {
-        new.labels.insert(INHERITED.into(), String::new());
+        new.labels
+            .insert(INHERITED.into(), request.service_name.clone());
     }
     let secrets = |name: &str| match request.standalone {
         Some(_) => passwords::no_secrets(name),

@@ -253,7 +253,7 @@ mod strict {
             "--mount",
             "source=kept-{{.Service.Name}},target=/data",
             "--mount",
-            "target=/own",
+            "target=/own,volume-label=wsw.volume.scope=node",
         ];
         output_of(
             &node,

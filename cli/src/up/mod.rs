@@ -80,8 +80,8 @@ Examples:
 /// Help text below the options of `down`.
 pub const DOWN_DETAILS: &str = "\
 Stops the daemon with SIGTERM and waits until it is gone (30 s at most; nothing is killed by force).
-Tasks go on and the next \"wsw up\" finds them; in a swarm of several nodes the others replace them once
-this one has been away for 8 seconds. With --all the node leaves its swarm first: tasks end, services
+Tasks go on and the next \"wsw up\" finds them; other nodes replace them only if the machine stops
+answering too. With --all the node leaves its swarm first: tasks end, services
 and their state are removed; images and volumes stay. Containers of \"wsw run\" are stopped and stay.
 The only manager asks first if the swarm has key-value stores, which end with it.
 

@@ -9,17 +9,25 @@ use std::collections::BTreeSet;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::object::{Node, Service};
-use wsw_api::spec::{Availability, UpdateOrder};
+use wsw_api::spec::{Availability, ServiceMode, UpdateOrder};
+use wsw_api::task::Task;
+use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::data::{Content, Data, NameDigest};
 
 /// The way to start a service without its data.
 pub(crate) const REMEDY: &str = "to run without its files, constrain the service to other nodes, or set the label wsw.volume.scope=node";
+
+/// Time that a node has after a task's exit to say what the task has left in its paths.
+const REPORT_TIMEOUT: Nanos = 30 * SECOND;
 
 /// The node on which the next task of a slot runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Home {
     /// The task waits for it.
     Required(NodeId, Data),
+    /// The task waits until the last one has exited there, and then at most until this time. That one may write its
+    /// first data as it stops.
+    Undecided(NodeId, Data, Option<Time>),
     /// Any other node will do if the task does not fit there.
     Preferred(NodeId),
 }
@@ -30,15 +38,30 @@ pub(crate) struct Homes<'a> {
     service: &'a Service,
     constraints: Vec<Constraint>,
     /// Nodes with data that no slot has used last; none until a slot needs one.
-    unused: Option<Vec<(NodeId, Data)>>,
+    unused: Option<(Writer, Vec<(NodeId, Data)>)>,
+}
+
+/// The service that has written some data, in the order in which their data counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    Itself,
+    Removed,
+    Other,
 }
 
 impl<'a> Homes<'a> {
     /// Returns nothing for a service that no local data can tie to a node.
     pub(crate) fn of(view: &'a Store, service: &'a Service) -> Option<Self> {
         let spec = &service.spec;
+        let has_lasting_slots = match spec.mode {
+            ServiceMode::Replicated { .. } => true,
+            ServiceMode::ReplicatedJob {
+                total_completions, ..
+            } => total_completions <= 1,
+            ServiceMode::Global | ServiceMode::GlobalJob => false,
+        };
         let may_be_tied = !spec.task.container.mounts.is_empty()
-            && !spec.mode.is_global()
+            && has_lasting_slots
             && view.knows(Feature::UnnamedData)
             && view.claims_volumes();
         let constraints =
@@ -77,15 +100,20 @@ impl<'a> Homes<'a> {
         self.constraints.iter().all(|it| it.matches(node))
     }
 
-    /// Returns some of this data that the service has written on a node; with `is_left`, that a removed one has.
-    fn found_on(&self, node: &Node, written: &[(NameDigest, Data)], is_left: bool) -> Option<Data> {
+    /// Returns some of this data that such a writer has left on a node.
+    fn found_on(&self, node: &Node, written: &[(NameDigest, Data)], by: Writer) -> Option<Data> {
         node.description.local_data.iter().find_map(|local| {
-            let counts = match is_left {
-                true => {
-                    local.content == Content::Written && self.view.service(&local.service).is_none()
-                }
-                false => local.content != Content::Unwritten && local.service == self.service.id,
+            let writer = match self.view.service(&local.service) {
+                Some(it) if it.id == self.service.id => Writer::Itself,
+                Some(_) => Writer::Other,
+                None => Writer::Removed,
             };
+            let counts = writer == by
+                && match local.content {
+                    Content::Unwritten => false,
+                    Content::Written => true,
+                    Content::Missing => by == Writer::Itself,
+                };
             let own = written
                 .iter()
                 .find(|(name, _)| counts && *name == local.name);
@@ -96,7 +124,7 @@ impl<'a> Homes<'a> {
     /// Returns the data that keeps a slot on a node where it has run.
     pub(crate) fn tying(&self, slot: u32, node: &NodeId) -> Option<Data> {
         let node = self.view.node(node).filter(|it| self.allows(it))?;
-        self.found_on(node, &self.written(slot), false)
+        self.found_on(node, &self.written(slot), Writer::Itself)
     }
 
     /// Returns a path without data that a task of a drained node still has. The node says soon what it has left there.
@@ -114,52 +142,80 @@ impl<'a> Homes<'a> {
         open.map(|(_, data)| data)
     }
 
-    fn last_node(&self, slot: u32) -> Option<NodeId> {
+    /// Returns the task that has the newest data of a slot, with its node.
+    fn last_task(&self, slot: u32) -> Option<(&'a Task, NodeId)> {
         let tasks = Vec::from_iter(self.view.tasks_of_slot(&self.service.id, slot));
-        let node = self.view.task(&volumes::last_user(&tasks)?)?.node?;
-        (self.view.node(&node)).and_then(|it| self.allows(it).then_some(node))
+        let task = self.view.task(&volumes::last_user(&tasks)?)?;
+        let node = self.view.node(&task.node?)?;
+        self.allows(node).then_some((task, node.id))
     }
 
-    fn find_unused(&self, slot: u32) -> Vec<(NodeId, Data)> {
-        let written = self.written(slot);
-        let find = |is_left| {
-            let allowed = self.view.nodes().filter(|node| self.allows(node));
-            Vec::from_iter(
-                allowed.filter_map(|node| Some((node.id, self.found_on(node, &written, is_left)?))),
-            )
-        };
-        let mut found = Some(find(false))
-            .filter(|own| !own.is_empty())
-            .unwrap_or_else(|| find(true));
+    /// Returns the reason why a restored swarm cannot tell yet where the data of a slot is.
+    fn awaited(&self, slot: u32) -> Option<String> {
+        let mut nodes = (self.view.awaited_nodes().iter()).filter_map(|id| self.view.node(id));
+        let node = node_name(self.view, &nodes.find(|it| self.allows(it))?.id);
+        let (_, data) = self.written(slot).pop()?;
+        Some(format!(
+            "the swarm was restored, and {node} has not said yet whether it has files in {data}; start that node or remove it, or choose a node with a constraint"
+        ))
+    }
 
-        if !found.is_empty() && self.view.replicas(self.service) > 1 {
+    /// True if the service never has a second replica.
+    fn is_alone(&self) -> bool {
+        let rule = self.view.scale_rule(self.service);
+        self.view.replicas(self.service) <= 1 && rule.is_none_or(|it| it.max <= 1)
+    }
+
+    fn find_unused(&self, slot: u32) -> (Writer, Vec<(NodeId, Data)>) {
+        let written = self.written(slot);
+        let find = |by| {
+            let allowed = self.view.nodes().filter(|node| self.allows(node));
+            let found =
+                allowed.filter_map(|node| Some((node.id, self.found_on(node, &written, by)?)));
+            Some((by, Vec::from_iter(found))).filter(|(_, all)| !all.is_empty())
+        };
+        let writers = [Writer::Itself, Writer::Removed, Writer::Other];
+        let (writer, mut found) =
+            (writers.into_iter().find_map(find)).unwrap_or((Writer::Other, Vec::new()));
+
+        if !found.is_empty() && !self.is_alone() {
             let users = volumes::last_users(self.view, self.service);
             let used = BTreeSet::from_iter(users.iter().filter_map(|task| task.node));
             found.retain(|(node, _)| !used.contains(node));
         }
-        found
+        (writer, found)
     }
 
     /// Returns the home of a slot; none if any node will do. An error is the reason why its task waits.
     pub(crate) fn of_slot(&mut self, slot: u32) -> Result<Option<Home>, String> {
-        let last = self.last_node(slot);
-        if let Some((node, data)) = last.and_then(|node| Some((node, self.tying(slot, &node)?))) {
-            return Ok(Some(Home::Required(node, data)));
+        if let Some(why) = self.awaited(slot) {
+            return Err(why);
         }
-        // The last task may have written its first data just now, or may do so as it stops.
-        if let Some((node, data)) = last.and_then(|node| Some((node, self.undecided(slot, &node)?)))
-        {
-            return Ok(Some(Home::Required(node, data)));
-        }
-        if let Some(node) = last.filter(|node| self.view.answers(node)) {
-            return Ok(Some(Home::Preferred(node)));
+        if let Some((task, node)) = self.last_task(slot) {
+            if let Some(data) = self.tying(slot, &node) {
+                return Ok(Some(Home::Required(node, data)));
+            }
+            if let Some(data) = self.undecided(slot, &node) {
+                let ended_at = task.ended_at.unwrap_or(task.meta.updated_at);
+                let until = (!task.status.state.is_live()).then(|| ended_at.after(REPORT_TIMEOUT));
+                return Ok(Some(Home::Undecided(node, data, until)));
+            }
+            // It may have written its first data just now.
+            if self.view.answers(&node) {
+                return Ok(Some(Home::Preferred(node)));
+            }
         }
 
-        let mut unused = self.unused.take().unwrap_or_else(|| self.find_unused(slot));
-        let is_alone = self.view.replicas(self.service) <= 1;
+        let (writer, mut unused) = self.unused.take().unwrap_or_else(|| self.find_unused(slot));
+        let is_alone = self.is_alone();
+        // Copies of a service are removed after each run, and the next one may do without their files.
+        let spec = &self.service.spec;
+        let is_passing = spec.mode.is_job() || spec.task.container.is_one_off();
+        let is_heir = writer == Writer::Removed && !is_passing;
+        let must_wait = is_alone && (writer == Writer::Itself || is_heir);
         let home = match (unused.pop(), unused.last()) {
             (None, _) => Ok(None),
-            (Some((node, _)), _) if !is_alone => Ok(Some(Home::Preferred(node))),
+            (Some((node, _)), _) if !must_wait => Ok(Some(Home::Preferred(node))),
             (Some((node, data)), None) => Ok(Some(Home::Required(node, data))),
             (Some((one, data)), Some((other, _))) => Err(format!(
                 "{data} has files on {} and on {}; choose one with the constraint node.hostname==NODE",
@@ -167,7 +223,7 @@ impl<'a> Homes<'a> {
                 node_name(self.view, &one)
             )),
         };
-        self.unused = (!is_alone).then_some(unused);
+        self.unused = (!is_alone).then_some((writer, unused));
         home
     }
 }
@@ -184,12 +240,14 @@ pub(crate) fn of_followers(view: &Store, service: &Service, slot: u32) -> Option
 
 /// Returns the data that keeps any slot of a service on this node.
 pub(crate) fn tying(view: &Store, service: &Service, node: &NodeId) -> Option<Data> {
+    let mut rows = view.node(node)?.description.local_data.iter();
+    rows.find(|it| it.content != Content::Unwritten)?;
     let mut homes = Homes::of(view, service)?;
-    let slots = BTreeSet::from_iter(
-        view.tasks_of_service(&service.id)
-            .map(|task| task.slot)
-            .chain([1]),
-    );
+
+    let on_node = view
+        .tasks_on_node(node)
+        .filter(|it| it.service == service.id);
+    let slots = BTreeSet::from_iter(on_node.map(|task| task.slot).chain([1]));
     slots
         .into_iter()
         .find_map(|slot| match homes.of_slot(slot) {

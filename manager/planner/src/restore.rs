@@ -124,7 +124,7 @@ impl Recovery {
                 status,
             });
             // Its services start on this node, which waits for the files of their paths.
-            if !node.description.local_data.is_empty() {
+            if self.survivors.is_empty() && !node.description.local_data.is_empty() {
                 let mut description = node.description.clone();
                 Arc::make_mut(&mut description).local_data.clear();
                 let id = node.id;

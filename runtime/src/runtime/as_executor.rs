@@ -174,8 +174,6 @@ impl Executor for Runtime {
         let writer = Writer::new(task.service, &task.service_labels);
         let all = Vec::from_iter(own.into_iter().map(|path| (writer.clone(), path)));
         let recorded = self.volumes.kept.clone().expect(all);
-        let volumes = self.volumes.clone();
-        tokio::task::spawn_blocking(move || volumes.note_homeless(&task));
         tokio::spawn(async move {
             if let Err(error) = recorded.await {
                 tracing::warn!(%error, "cannot record the paths of a task");

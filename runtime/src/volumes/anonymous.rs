@@ -6,7 +6,7 @@ use wsw_api::TaskId;
 use wsw_api::mount::{LOCAL_DRIVER, Mount};
 use wsw_api::volume::{AnonymousVolume, OWNER, VolumeClaim, settings};
 
-/// Label of an anonymous volume that goes from task to task. It keeps `volume prune` away while the claims are unknown.
+/// Label of an anonymous volume that goes from task to task, with the name of its service. It keeps `volume prune` away while the claims are unknown.
 pub(crate) const INHERITED: &str = "wsw.inherited";
 /// Targets at which no program expects its files to last, by the Filesystem Hierarchy Standard, and that of logs.
 const SCRATCH: [&str; 6] = [

@@ -7,17 +7,25 @@ use wsw_api::volume::settings;
 
 impl Volumes {
     /// Tells the swarm of those that a task has, until the task is removed. Blocking.
-    pub(crate) fn note_homeless(&self, request: &TaskRequest) {
-        if request.standalone.is_some() {
+    pub fn note_homeless(&self, request: &TaskRequest) {
+        let container = &request.spec.container;
+        if request.standalone.is_some() || container.mounts.is_empty() {
             return;
         }
+        let Ok(container) = container.expanded(&request.fields()) else {
+            return;
+        };
+
         let state = self.lock();
         let is_homeless = |name: &str| {
             state.claims.any(name).is_none_or(|claim| !claim.binds())
-                && (state.volumes.get(name))
-                    .is_some_and(|it| it.options.is_empty() && !settings::is_per_node([&it.labels]))
+                && (state.volumes.get(name)).is_some_and(|it| {
+                    it.copy.is_none()
+                        && it.options.is_empty()
+                        && !settings::is_per_node([&it.labels])
+                })
         };
-        let uses = data::uses(&request.spec.container, &request.service_labels);
+        let uses = data::uses(&container, &request.service_labels);
         let written = uses.iter().filter(|it| it.writes && !it.is_per_node);
         let own = written.filter(|it| matches!(&it.data, Data::Volume(name) if is_homeless(name)));
         let rows = Vec::from_iter(own.map(|it| LocalData {

@@ -3,7 +3,8 @@
 //! Owns: the moments at which a volume's file system is mounted and unmounted, and the removal of
 //! volumes that belong to one container.
 
-use super::{CLIENT_PATIENCE, Change, Kind, State, Volumes, own_name};
+use super::disk::Meta;
+use super::{CLIENT_PATIENCE, Change, INHERITED, Kind, State, Volumes, own_name};
 use crate::kernel;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
@@ -26,7 +27,13 @@ impl State {
             .volumes
             .get(name)
             .filter(|meta| !self.claims.has_or_had(name, meta));
-        meta?.labels.get(OWNER)?.parse().ok()
+        let may_be_claimed =
+            |meta: &&Meta| meta.labels.contains_key(INHERITED) && !self.claims.is_known();
+        meta.filter(|it| !may_be_claimed(it))?
+            .labels
+            .get(OWNER)?
+            .parse()
+            .ok()
     }
 }
 
@@ -142,7 +149,7 @@ impl Volumes {
     }
 
     /// Names of the volumes that are mounted in a task.
-    pub(crate) fn used_by(&self, task: TaskId) -> Vec<String> {
+    pub fn used_by(&self, task: TaskId) -> Vec<String> {
         self.lock().users.mounted_in(task)
     }
 

@@ -126,13 +126,19 @@ fn path_with_data_keeps_its_service_on_a_node(kind: Kind) {
 }
 
 fn replica_stays_with_the_volume_of_its_node(kind: Kind) {
-    let (cluster, workload) = (Cluster::of(1), Workload::from(kind));
+    let (mut cluster, workload) = (Cluster::of(1), Workload::from(kind));
     workload.load(cluster.nodes());
     workload.create(&cluster.manager, "db", "source=data", &["--replicas=2"]);
     cluster.nodes().for_each(|node| node.wait_starts("data", 1));
     cluster.manager.wait_running("db", 2);
 
     cluster.set_availability(&cluster.workers[0], "drain");
+    cluster.manager.wait_reason("db", "volume data is on");
+    let worker = cluster.workers[0].id();
+    cluster.workers[0].kill();
+    cluster.wait_state(&worker, "down");
+    cluster.workers[0].restart();
+    cluster.wait_state(&worker, "ready");
     cluster.manager.wait_reason("db", "volume data is on");
     cluster.set_availability(&cluster.workers[0], "active");
     cluster.workers[0].wait_starts("data", 2);
@@ -199,7 +205,9 @@ fn restored_swarm_waits_for_a_node_that_may_have_a_newer_copy(kind: Kind) {
 
     match workload {
         Workload::Container => manager.line(&format!("node rm {absent}")).ok(),
-        Workload::Wasm => manager.line(&format!("volume claim --force data {home}")).ok(),
+        Workload::Wasm => manager
+            .line(&format!("volume claim --force data {home}"))
+            .ok(),
     };
     manager.wait_starts("data", 2);
 }

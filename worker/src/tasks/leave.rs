@@ -31,7 +31,10 @@ impl Tasks {
                 continue;
             };
             let writes = |it: &Mount| !it.read_only && it.kind != MountKind::Tmpfs;
-            if container.mounts.iter().any(writes) {
+            // Its image may declare some.
+            let has_volumes =
+                || (self.executor.volume_store()).is_some_and(|it| !it.used_by(*id).is_empty());
+            if container.mounts.iter().any(writes) || has_volumes() {
                 self.board.set_wanted(*id, false);
                 target.send_modify(|it| it.desired = it.desired.max(DesiredState::Shutdown));
                 writers.push(*id);

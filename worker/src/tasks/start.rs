@@ -34,6 +34,7 @@ impl Tasks {
         self.executor.keep(requests);
         for id in self.set.tasks.keys() {
             self.note_grants(*id);
+            self.note_volumes(*id);
         }
         let mut found: BTreeMap<TaskId, AdoptedTask> = self
             .executor
@@ -118,6 +119,17 @@ impl Tasks {
             && let Some(template) = self.set.template(&entry.task)
         {
             (self.executor).note_grants(self.request(&entry.task, template));
+        }
+    }
+
+    /// Notes the volumes without a home of a stored task, so that the first description of the node has them.
+    fn note_volumes(&self, id: TaskId) {
+        let has_mounts = |it: &&Arc<Template>| !it.spec.container.mounts.is_empty();
+        if let Some(entry) = self.set.tasks.get(&id).filter(|it| !it.removed)
+            && let Some(template) = self.set.template(&entry.task).filter(has_mounts)
+            && let Some(volumes) = self.executor.volume_store()
+        {
+            volumes.note_homeless(&self.request(&entry.task, template));
         }
     }
 

@@ -270,6 +270,7 @@ impl<'t> Batch<'t> {
         } else {
             Homes::of(view, work.service)
         };
+        let (now, mut wakes) = (work.now, Vec::new());
         // A task of a global service has its node already; others get that of their data or partners.
         let mut place = |node: Option<NodeId>, slot: u32| {
             if let Some(node) = node {
@@ -288,6 +289,12 @@ impl<'t> Batch<'t> {
                 Ok(None) => match homes.as_mut()?.of_slot(slot) {
                     Ok(None) => return None,
                     Ok(Some(Home::Preferred(node))) => Ok(self.fit(node, table, addresses).ok()?),
+                    Ok(Some(Home::Undecided(_, _, Some(until)))) if until <= now => return None,
+                    Ok(Some(Home::Undecided(node, data, until))) => {
+                        wakes.extend(until);
+                        let node = volumes::node_name(view, &node);
+                        Err(format!("waiting for {node} to say whether {data} has data").into())
+                    }
                     Ok(Some(Home::Required(node, data))) => {
                         self.fit(node, table, addresses).map_err(|why| {
                             let node = volumes::node_name(view, &node);
@@ -325,6 +332,7 @@ impl<'t> Batch<'t> {
                 }
             }
         }
+        wakes.into_iter().for_each(|at| work.wake_at(at));
         has_pending
     }
 

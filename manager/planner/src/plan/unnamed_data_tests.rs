@@ -9,7 +9,8 @@ use wsw_api::id::{ServiceId, TaskId};
 use wsw_api::labels::{SCOPE, WRITERS};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{Availability, Mount, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
-use wsw_api::task::Task;
+use wsw_api::task::{Task, TaskState};
+use wsw_api::time::SECOND;
 use wsw_api::volume::AnonymousVolume;
 use wsw_api::volume::data::{Content, LocalData, NameDigest};
 
@@ -300,13 +301,94 @@ fn a_node_with_the_data_of_a_path_is_removed_only_by_force() {
 
 #[test]
 fn a_drain_waits_for_what_a_task_writes_as_it_stops() {
-    let (mut world, id) = on_path(Content::Unwritten);
-    set_availability(&mut world, 2, Availability::Drain);
-    assert!(wanted(&world, id).contains("is on n2"));
+    let ends: [fn(&mut World); 2] = [
+        |world| {
+            world.set_node(2, |node| {
+                Arc::make_mut(&mut node.description).local_data.clear()
+            })
+        },
+        // Another container still has the path.
+        |world| world.now = world.now.after(31 * SECOND),
+    ];
+    for end in ends {
+        let (mut world, id) = on_path(Content::Unwritten);
+        set_availability(&mut world, 2, Availability::Drain);
+        assert!(wanted(&world, id).contains("waiting for n2"));
 
-    world.set_node(2, |node| {
-        Arc::make_mut(&mut node.description).local_data.clear()
+        end(&mut world);
+        world.settle();
+        assert_eq!(wanted(&world, id), "1 n1 running running");
+    }
+}
+
+#[test]
+fn only_a_path_with_data_keeps_a_volume_from_moving() {
+    for (content, moves) in [(Content::Unwritten, true), (Content::Written, false)] {
+        let (mut world, id) = database();
+        let mut mount = with_path("db").task.container.mounts.remove(0);
+        mount.target = "/logs".into();
+        world.update(id, |spec| spec.task.container.mounts.push(mount));
+        world.settle();
+        describe(&mut world, 1, id, content);
+        set_availability(&mut world, 1, Availability::Drain);
+
+        let (name, node, force) = ("data".into(), node_id(2), false);
+        let answer = world.write(Write::MoveVolume { name, node, force });
+        assert_eq!(answer.is_ok(), moves, "{answer:?}");
+    }
+}
+
+#[test]
+fn the_runs_of_a_large_job_go_anywhere() {
+    let mut world = World::latest(2);
+    let mode = ServiceMode::ReplicatedJob {
+        max_concurrent: 1,
+        total_completions: 3,
+    };
+    let id = world.create(ServiceSpec {
+        mode,
+        ..with_path("convert")
     });
     world.settle();
-    assert_eq!(wanted(&world, id), "1 n1 running running");
+    (1..=2).for_each(|node| describe(&mut world, node, id, Content::Written));
+
+    let first = runnable(&world, id).remove(0);
+    world.say(&first, TaskState::Complete);
+    world.settle();
+    assert!(runnable(&world, id)[0].is_placed(), "{}", world.show(id));
+}
+
+#[test]
+fn a_restored_swarm_waits_for_the_nodes_that_may_have_the_data_of_a_path() {
+    let mut world = World::latest(2);
+    world.apply(crate::restore::first_changes(&world.store, node_id(1)));
+    world.node_status(1, NodeState::Ready);
+    let id = world.create(with_path("db"));
+    world.settle();
+    assert!(wanted(&world, id).contains("n2 has not said yet"));
+
+    describe(&mut world, 2, id, Content::Written);
+    world.node_status(2, NodeState::Ready);
+    world.settle();
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+}
+
+#[test]
+fn a_job_runs_beside_the_data_of_its_path_but_does_not_wait_for_that_of_others() {
+    let job = |name| ServiceSpec {
+        mode: ServiceMode::ReplicatedJob {
+            max_concurrent: 1,
+            total_completions: 1,
+        },
+        ..with_path(name)
+    };
+    let (mut world, id) = on_path(Content::Written);
+    let first = world.create(job("migrate"));
+    assert_eq!(runnable(&world, first)[0].node, Some(node_id(2)));
+
+    world.write(Write::RemoveService { id }).unwrap();
+    world.settle();
+    world.node_status(2, NodeState::Down);
+    let second = world.create(job("call"));
+    assert_eq!(runnable(&world, second)[0].node, Some(node_id(1)));
 }

@@ -247,6 +247,11 @@ impl Listing {
         self.of_origin(Origin::Task).any(|it| is_data(it.0))
     }
 
+    /// The same for the files that were there before any task.
+    pub fn has_found_data(&self) -> bool {
+        self.of_origin(Origin::Found).any(|it| is_data(it.0))
+    }
+
     /// True if tasks have written files, and another path has all of them.
     pub fn is_copied_to(&self, other: &Tree) -> bool {
         self.is_written() && self.missing_from(other).is_none()

@@ -232,6 +232,7 @@ impl KeptPaths {
         let last = earlier.map(|it| it.listing.clone()).unwrap_or_default();
         let new = Kept {
             is_open: true,
+            has_unknown_past: earlier.is_some_and(|it| it.has_unknown_past),
             ..Kept::new(
                 writer,
                 path,
@@ -304,6 +305,7 @@ impl KeptPaths {
                     let is_open = self.is_used(&path);
                     new.push(Kept {
                         is_open,
+                        has_unknown_past: true,
                         ..Kept::new(writer, &path, listing)
                     });
                 }

@@ -55,6 +55,9 @@ pub(super) struct Kept {
     /// It is on a file system that other nodes can have too.
     #[serde(default)]
     pub is_shared: bool,
+    /// Tasks have had it before it got a record, so they may have written any of its files.
+    #[serde(default)]
+    pub has_unknown_past: bool,
 }
 
 /// Returns the directory that makes the tasks of a path wait for a restore. That of a single file is beside it.
@@ -114,6 +117,7 @@ impl Kept {
             listing,
             is_open: false,
             is_replaced_in_use: false,
+            has_unknown_past: false,
             is_shared: Tree::at(path).is_shared(),
             real,
         }

@@ -8,7 +8,9 @@ use wsw_api::volume::data::{Content, LocalData, NameDigest};
 
 /// Returns nothing for a path whose service can run anywhere.
 fn summary(record: &Kept) -> Option<LocalData> {
-    let content = match record.listing.has_data() {
+    let listing = &record.listing;
+    let has_data = listing.has_data() || (record.has_unknown_past && listing.has_found_data());
+    let content = match has_data {
         _ if record.is_shared || record.is_of_earlier_boot() => return None,
         false if record.is_open => Content::Unwritten,
         false => return None,

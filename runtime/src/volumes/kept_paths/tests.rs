@@ -481,3 +481,35 @@ fn data_stays_data_at_another_path() {
     shop.start();
     assert!(shop.kept.loss(&old).unwrap().contains("was moved to"));
 }
+
+fn contents(kept: &KeptPaths) -> Vec<data::Content> {
+    Vec::from_iter(kept.summaries().borrow().iter().map(|it| it.content))
+}
+
+#[test]
+fn the_swarm_hears_of_data_but_not_of_logs() {
+    let mut shop = Shop::running("queue");
+    shop.write("queue/app.log");
+    assert_eq!(contents(&shop.kept), [data::Content::Unwritten]);
+    shop.run("echo >shop/queue/job");
+    shop.look();
+    assert_eq!(contents(&shop.kept), [data::Content::Written]);
+
+    shop.stop();
+    shop.run("rm -r shop/queue");
+    shop.restart_daemon();
+    assert_eq!(contents(&shop.kept), [data::Content::Missing]);
+}
+
+#[tokio::test]
+async fn the_files_of_a_task_without_a_record_count_as_its_data() {
+    let top = tempfile::tempdir().unwrap();
+    let (kept, path) = (KeptPaths::new(top.path()), top.path().join("uploads"));
+    fs::create_dir(&path).unwrap();
+    fs::write(path.join("photo"), "pixels").unwrap();
+
+    let paths = vec![(Writer::default(), path.clone())];
+    kept.clone().expect(paths).await.unwrap();
+    kept.note(Writer::default(), &path).unwrap();
+    assert_eq!(contents(&kept), [data::Content::Written]);
+}
