@@ -42,6 +42,7 @@ pub mod image;
 pub mod join;
 pub mod keyvalue;
 pub mod labels;
+pub mod local_data;
 pub mod local_task;
 pub mod log;
 pub mod log_stream;

@@ -155,7 +155,7 @@ pub struct NodeDescription {
     pub floating: Vec<(std::net::IpAddr, crate::floating::Standing)>,
     /// Stored from the level of [`Feature::UnnamedData`](crate::feature::Feature::UnnamedData) on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub local_data: Vec<crate::volume::data::LocalData>,
+    pub local_data: Vec<crate::local_data::LocalData>,
 }
 
 /// Reachability of a node for the leader.

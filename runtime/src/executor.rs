@@ -90,6 +90,18 @@ impl TaskRequest {
         }
     }
 
+    /// Tells the swarm of the volumes without a home that the task writes to. Blocking.
+    pub fn note_homeless(&self, volumes: &Volumes) {
+        let container = &self.spec.container;
+        if self.standalone.is_none()
+            && !container.mounts.is_empty()
+            && let Ok(container) = container.expanded(&self.fields())
+        {
+            let uses = wsw_api::volume::data::uses(&container, &self.service_labels);
+            volumes.note_homeless(self.task, self.service, &uses);
+        }
+    }
+
     /// Settings that standalone containers have, and services by labels.
     pub(crate) fn host(&self) -> Option<&HostOptions> {
         let own = self.standalone.as_ref().map(|it| &it.settings.host);

@@ -41,6 +41,6 @@ pub(crate) fn take(
         new,
         &secrets,
     )?;
-    volumes.note_homeless(request);
+    request.note_homeless(volumes);
     Ok(taken)
 }

@@ -168,9 +168,8 @@ labels! {
         BACKUP_TO = "wsw.volume.backup.to": Text("an absolute path, s3:URL, sftp:HOST:PATH or rest:URL");
         /// Credentials of the repository.
         BACKUP_SECRET = "wsw.volume.backup.secret": Text("the name of a secret");
-        /// Snapshots to keep. `3,7d` keeps the last 3, and the last one of each of 7 days.
-        BACKUP_KEEP = "wsw.volume.backup.keep": Text("numbers of snapshots such as 3,24h,7d,4w,12m,2y"),
-            default: "all";
+        /// Snapshots to keep. `3,7d` keeps the last 3, and the last one of each of 7 days. Without the label, all stay.
+        BACKUP_KEEP = "wsw.volume.backup.keep": Text("numbers of snapshots such as 3,24h,7d,4w,12m,2y");
         /// Runs in a container of the service before each backup. The backup fails if the command does, or any part of a pipeline.
         BACKUP_BEFORE = "wsw.volume.backup.before": Text("a command for /bin/sh");
         /// Longest pause of the tasks during a backup. Without the label, it grows from 2 seconds to 128 as needed.

@@ -4,12 +4,10 @@
 //! about data before a release.
 
 use super::settings;
-use crate::id::ServiceId;
 use crate::labels;
 use crate::mount::{LOCAL_DRIVER, Mount, MountKind};
 use crate::spec::ContainerSpec;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
@@ -138,37 +136,6 @@ pub fn uses(container: &ContainerSpec, labels: &BTreeMap<String, String>) -> Vec
 pub fn contested<'a>(own: &'a [Use], other: &'a [Use]) -> impl Iterator<Item = &'a Data> {
     let written = move |data: &&Data| (other.iter()).any(|it| it.writes && it.data.overlaps(data));
     own.iter().map(|it| &it.data).filter(written)
-}
-
-/// Stands for a path or the name of a volume in the description of a node, whatever its length.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct NameDigest(u64);
-
-impl NameDigest {
-    pub fn of(name: &str) -> Self {
-        let first = Sha256::digest(name).into_iter().take(size_of::<u64>());
-        Self(first.fold(0, |sum, byte| (sum << 8) | u64::from(byte)))
-    }
-}
-
-/// A path or a volume without a home that is on a node's own disk, and that a service has mounted for writing.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct LocalData {
-    pub name: NameDigest,
-    pub service: ServiceId,
-    /// Of a path only.
-    pub stack: Option<String>,
-    pub content: Content,
-}
-
-/// What tasks have left in a path or volume.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Content {
-    /// A task has the path, and had written no data at the last look.
-    Unwritten,
-    Written,
-    /// It had data, and is gone or empty. Its disk may not be mounted.
-    Missing,
 }
 
 /// What a node has of some data.

@@ -7,7 +7,6 @@
 //! Invariant: the claims of a slot are those of the volumes on which its newest task has started.
 
 use crate::Store;
-use crate::volumes;
 use std::sync::Arc;
 use wsw_api::access::{Kind, Name};
 use wsw_api::entry::Change;
@@ -50,13 +49,6 @@ pub(crate) fn of_task<'a>(
         };
         claims(view, service, Some(task.slot)).filter(is_own)
     })
-}
-
-/// True if tasks of a service have run, and each one's slot has claims.
-pub(crate) fn are_all_claimed(view: &Store, service: &Service) -> bool {
-    let all = view.tasks_of_service(&service.id);
-    let mut started = all.filter(|task| volumes::has_run(task)).peekable();
-    started.peek().is_some() && started.all(|task| of_task(view, task).next().is_some())
 }
 
 /// Returns the task whose anonymous volumes a task gets; none if they end with it.

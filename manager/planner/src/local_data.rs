@@ -8,11 +8,12 @@ use crate::{Store, kept};
 use std::collections::BTreeSet;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
+use wsw_api::local_data::{Content, NameDigest};
 use wsw_api::object::{Node, Service};
 use wsw_api::spec::{Availability, ServiceMode, UpdateOrder};
 use wsw_api::task::Task;
 use wsw_api::time::{Nanos, SECOND, Time};
-use wsw_api::volume::data::{Content, Data, NameDigest};
+use wsw_api::volume::data::Data;
 
 /// The way to start a service without its data.
 pub(crate) const REMEDY: &str = "to run without its files, constrain the service to other nodes, or set the label wsw.volume.scope=node";

@@ -1,21 +1,14 @@
 //! Volumes without a home that services write to. Each node has its own, so a slot stays with this node's.
 
 use super::Volumes;
-use crate::executor::TaskRequest;
-use wsw_api::volume::data::{self, Content, Data, LocalData, NameDigest};
+use wsw_api::local_data::{Content, LocalData, NameDigest};
+use wsw_api::volume::data::{Data, Use};
 use wsw_api::volume::settings;
+use wsw_api::{ServiceId, TaskId};
 
 impl Volumes {
     /// Tells the swarm of those that a task has, until the task is removed. Blocking.
-    pub fn note_homeless(&self, request: &TaskRequest) {
-        let container = &request.spec.container;
-        if request.standalone.is_some() || container.mounts.is_empty() {
-            return;
-        }
-        let Ok(container) = container.expanded(&request.fields()) else {
-            return;
-        };
-
+    pub(crate) fn note_homeless(&self, task: TaskId, service: ServiceId, uses: &[Use]) {
         let state = self.lock();
         let is_homeless = |name: &str| {
             state.claims.any(name).is_none_or(|claim| !claim.binds())
@@ -25,17 +18,16 @@ impl Volumes {
                         && !settings::is_per_node([&it.labels])
                 })
         };
-        let uses = data::uses(&container, &request.service_labels);
         let written = uses.iter().filter(|it| it.writes && !it.is_per_node);
         let own = written.filter(|it| matches!(&it.data, Data::Volume(name) if is_homeless(name)));
         let rows = Vec::from_iter(own.map(|it| LocalData {
             name: NameDigest::of(it.data.name()),
-            service: request.service,
+            service,
             stack: None,
             content: Content::Written,
         }));
 
         drop(state);
-        self.kept.set_volumes(request.task, rows);
+        self.kept.set_volumes(task, rows);
     }
 }

@@ -161,7 +161,8 @@ fn stays_on_a_paused_node(workload: Workload) {
     let flags =
         "--replicas 2 --replicas-max-per-node 1 --update-order start-first --update-monitor 1s";
     let flags = Vec::from_iter(flags.split(' '));
-    workload.create(manager, "web", "type=volume", &flags);
+    let cache = "type=volume,volume-label=wsw.volume.scope=node";
+    workload.create(manager, "web", cache, &flags);
     manager.wait_running("web", 2);
     let (id, tasks) = (worker.id(), || manager.tasks("web"));
     let old = tasks().into_iter().find(|it| it["NodeID"] == id).unwrap();

@@ -253,7 +253,7 @@ fn volumes_appear_in_events_and_containers() {
     node.wsw(&["volume", "prune", "-f"]).ok();
     let format = "{{.Action}} {{.Actor.ID}} {{json .Actor.Attributes}}";
     let events = node.past_events(&["--filter", "type=volume", "--format", format], |events| {
-        events.contains("prune ")
+        events.contains("prune ") && events.contains(&format!("destroy {own} "))
     });
     let of = |name: &str| {
         events

@@ -129,7 +129,7 @@ impl Tasks {
             && let Some(template) = self.set.template(&entry.task).filter(has_mounts)
             && let Some(volumes) = self.executor.volume_store()
         {
-            volumes.note_homeless(&self.request(&entry.task, template));
+            self.request(&entry.task, template).note_homeless(&volumes);
         }
     }
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::id::{ServiceId, TaskId};
 use wsw_api::labels::{SCOPE, WRITERS};
+use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{Availability, Mount, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
 use wsw_api::task::{Task, TaskState};
 use wsw_api::time::SECOND;
 use wsw_api::volume::AnonymousVolume;
-use wsw_api::volume::data::{Content, LocalData, NameDigest};
 
 const PATH: &str = "/srv/rows";
 

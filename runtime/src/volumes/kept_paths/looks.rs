@@ -10,9 +10,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use wsw_api::TaskId;
+use wsw_api::local_data::Content;
 use wsw_api::problem::Warning;
 use wsw_api::runtime::Result;
-use wsw_api::volume::data::Content;
 use wsw_archive::files;
 
 /// Pause between two looks at the paths of tasks.

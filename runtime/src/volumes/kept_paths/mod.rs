@@ -34,10 +34,11 @@ use tree::{Tree, identity};
 use writes::Writes;
 use wsw_api::access::stack_of;
 use wsw_api::labels::Labels;
+use wsw_api::local_data::LocalData;
 use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
-use wsw_api::volume::data::{self, Data, LocalData};
+use wsw_api::volume::data::{self, Data};
 use wsw_api::{ServiceId, TaskId};
 use wsw_archive::files;
 

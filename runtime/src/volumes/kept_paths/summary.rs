@@ -4,7 +4,7 @@ use super::KeptPaths;
 use super::record::Kept;
 use tokio::sync::watch;
 use wsw_api::TaskId;
-use wsw_api::volume::data::{Content, LocalData, NameDigest};
+use wsw_api::local_data::{Content, LocalData, NameDigest};
 
 /// Returns nothing for a path whose service can run anywhere.
 fn summary(record: &Kept) -> Option<LocalData> {

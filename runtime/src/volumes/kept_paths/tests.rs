@@ -4,6 +4,7 @@ use super::looks::Look;
 use super::*;
 use std::fs;
 use std::process::Command;
+use wsw_api::local_data::Content;
 
 const ROWS: &str = "head -c 400 /dev/urandom | cat - /dev/zero | head -c 500";
 const CLONE: &str = "mv shop old-$$ && git clone -q origin shop";
@@ -482,7 +483,7 @@ fn data_stays_data_at_another_path() {
     assert!(shop.kept.loss(&old).unwrap().contains("was moved to"));
 }
 
-fn contents(kept: &KeptPaths) -> Vec<data::Content> {
+fn contents(kept: &KeptPaths) -> Vec<Content> {
     Vec::from_iter(kept.summaries().borrow().iter().map(|it| it.content))
 }
 
@@ -490,15 +491,15 @@ fn contents(kept: &KeptPaths) -> Vec<data::Content> {
 fn the_swarm_hears_of_data_but_not_of_logs() {
     let mut shop = Shop::running("queue");
     shop.write("queue/app.log");
-    assert_eq!(contents(&shop.kept), [data::Content::Unwritten]);
+    assert_eq!(contents(&shop.kept), [Content::Unwritten]);
     shop.run("echo >shop/queue/job");
     shop.look();
-    assert_eq!(contents(&shop.kept), [data::Content::Written]);
+    assert_eq!(contents(&shop.kept), [Content::Written]);
 
     shop.stop();
     shop.run("rm -r shop/queue");
     shop.restart_daemon();
-    assert_eq!(contents(&shop.kept), [data::Content::Missing]);
+    assert_eq!(contents(&shop.kept), [Content::Missing]);
 }
 
 #[tokio::test]
@@ -511,5 +512,5 @@ async fn the_files_of_a_task_without_a_record_count_as_its_data() {
     let paths = vec![(Writer::default(), path.clone())];
     kept.clone().expect(paths).await.unwrap();
     kept.note(Writer::default(), &path).unwrap();
-    assert_eq!(contents(&kept), [data::Content::Written]);
+    assert_eq!(contents(&kept), [Content::Written]);
 }

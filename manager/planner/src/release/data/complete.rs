@@ -51,8 +51,7 @@ pub fn complete(
     let current = service.map(|it| &*it.spec);
     let mut targets = anonymous_targets(spec, current, hints);
     // The claims keep the volumes that no spec could name: those of a global service, or of many replicas.
-    if service.is_some_and(|it| adopted(view, it).is_none() && anonymous::are_all_claimed(view, it))
-    {
+    if service.is_some_and(|it| adopted(view, it).is_none() && are_all_claimed(view, it)) {
         let mount = |target: &str| current.and_then(|it| kept::mount_at(it, target));
         targets.retain(|target| mount(target).is_some_and(kept::is_named_by_release));
     }
@@ -150,7 +149,7 @@ pub fn keep_stopped(
     own_volume: &dyn Fn(TaskId, &str) -> String,
 ) -> Result<BTreeMap<String, NodeId>> {
     let mut placed = Placed::default();
-    if anonymous::are_all_claimed(view, service) {
+    if are_all_claimed(view, service) {
         return Ok(placed.claims);
     }
 
@@ -277,6 +276,13 @@ fn anonymous_targets(
         .map(|mount| mount.target.clone())
         .chain(declared)
         .collect()
+}
+
+/// True if tasks of a service have run, and the anonymous volumes of each one's slot have claims.
+fn are_all_claimed(view: &Store, service: &Service) -> bool {
+    let all = view.tasks_of_service(&service.id);
+    let mut started = all.filter(|task| volumes::has_run(task)).peekable();
+    started.peek().is_some() && started.all(|task| anonymous::of_task(view, task).next().is_some())
 }
 
 /// Returns the task of each slot whose anonymous volumes the service takes over; none if it cannot.

@@ -7,8 +7,9 @@ use crate::{Store, kept, volumes};
 use std::collections::BTreeSet;
 use wsw_api::access::{Kind, Name, nearest_stack, stack_of};
 use wsw_api::labels::{BACKUP_PATHS, SCOPE};
+use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::spec::{Mount, MountKind, ServiceSpec};
-use wsw_api::volume::data::{Content, Data, LocalData, NameDigest};
+use wsw_api::volume::data::Data;
 
 fn written(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
     let mounts = spec.task.container.mounts.iter();

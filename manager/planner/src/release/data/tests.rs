@@ -6,9 +6,10 @@ use crate::release::tests::{begin, finish, service};
 use crate::volumes::{Mounted, node_name};
 use wsw_api::control::Write;
 use wsw_api::labels::SCOPE;
+use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
-use wsw_api::volume::data::{Content, Found, LocalData, NameDigest};
+use wsw_api::volume::data::Found;
 
 /// Three nodes, with what each has on its disk.
 struct Site {
@@ -310,10 +311,10 @@ fn path_of_a_silent_node_is_not_left_for_that_of_the_client() {
 fn path_that_a_removed_stack_has_left_on_a_silent_node_is_a_doubt() {
     for (path, stack, content, is_doubt) in [
         ("/srv/rows", "other", Content::Written, true),
-        ("/home/ana/rows", "app", Content::Written, true),
+        ("/opt/rows", "app", Content::Written, true),
         ("/srv/rows", "app", Content::Unwritten, true),
         ("/srv/rows", "app", Content::Missing, false),
-        ("/home/ana/rows", "other", Content::Written, false),
+        ("/opt/rows", "other", Content::Written, false),
     ] {
         let mut site = Site::new(&[]);
         site.world.set_node(2, |node| {

@@ -7,14 +7,6 @@ pub const DIFFERENCES: &[(&str, &str)] = &[
         "no containerd runs; Docker leaves the key out then",
     ),
     (
-        "POST /services/create: missing Warnings",
-        "the tests' image declares a volume that the service does not mount, which gets a warning",
-    ),
-    (
-        "POST /services/create: extra Warnings[]",
-        "the tests' image declares a volume that the service does not mount, which gets a warning",
-    ),
-    (
         "missing FirewallBackend.",
         "a key that Docker may leave out: the node's firewall is its operator's",
     ),
