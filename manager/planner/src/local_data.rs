@@ -214,6 +214,16 @@ impl<'a> Homes<'a> {
         let is_passing = spec.mode.is_job() || spec.task.container.is_one_off();
         let is_heir = writer == Writer::Removed && !is_passing;
         let must_wait = is_alone && (writer == Writer::Itself || is_heir);
+        // A command of `service run` needs the files of its original, and those of any replica will do.
+        if writer == Writer::Other && spec.task.container.is_one_off() {
+            let takes_tasks = |node: &NodeId| {
+                let availability = self.view.node(node).map(|it| it.spec.availability);
+                self.view.answers(node) && availability == Some(Availability::Active)
+            };
+            let best = unused.into_iter().max_by_key(|(node, _)| takes_tasks(node));
+            return Ok(best.map(|(node, data)| Home::Required(node, data)));
+        }
+
         let home = match (unused.pop(), unused.last()) {
             (None, _) => Ok(None),
             (Some((node, _)), _) if !must_wait => Ok(Some(Home::Preferred(node))),

@@ -6,7 +6,7 @@ use crate::fixture::{World, node_id, spec};
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::id::{ServiceId, TaskId};
-use wsw_api::labels::{SCOPE, WRITERS};
+use wsw_api::labels::{ONE_OFF, SCOPE, WRITERS};
 use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{Availability, Mount, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
@@ -391,4 +391,20 @@ fn a_job_runs_beside_the_data_of_its_path_but_does_not_wait_for_that_of_others()
     world.node_status(2, NodeState::Down);
     let second = world.create(job("call"));
     assert_eq!(runnable(&world, second)[0].node, Some(node_id(1)));
+}
+
+#[test]
+fn a_command_waits_for_the_node_with_the_data_of_its_service() {
+    let (mut world, _) = on_path(Content::Written);
+    set_availability(&mut world, 2, Availability::Drain);
+    let mut copy = with_path("db-run");
+    copy.task
+        .container
+        .labels
+        .insert(ONE_OFF.into(), "db".into());
+    let id = world.create(copy);
+    assert!(wanted(&world, id).contains("path /srv/rows is on n2"));
+
+    set_availability(&mut world, 2, Availability::Active);
+    assert_eq!(runnable(&world, id)[0].node, Some(node_id(2)));
 }
