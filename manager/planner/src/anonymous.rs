@@ -19,9 +19,10 @@ use wsw_api::volume::{
     AnonymousVolume, ClaimState, MAX_CLAIMS, SlotOfVolume, VolumeClaim, settings,
 };
 
-/// True if the anonymous volumes of a service get claims. Each run of a job begins anew.
+/// True if the anonymous volumes of a service get claims. Each run of a job or of `service run` gets new ones.
 pub(crate) fn are_kept(view: &Store, spec: &ServiceSpec) -> bool {
     !spec.mode.is_job()
+        && !spec.task.container.is_one_off()
         && !settings::is_per_node([&spec.annotations.labels])
         && view.knows(Feature::UnnamedData)
         && view.claims_volumes()

@@ -408,3 +408,17 @@ fn a_command_waits_for_the_node_with_the_data_of_its_service() {
     set_availability(&mut world, 2, Availability::Active);
     assert_eq!(runnable(&world, id)[0].node, Some(node_id(2)));
 }
+
+#[test]
+fn a_command_leaves_no_claimed_volume_behind() {
+    let (mut world, mut copy) = (World::latest(1), spec("db-run", 1));
+    copy.task
+        .container
+        .labels
+        .insert(ONE_OFF.into(), "db".into());
+    let id = world.create(copy);
+    let task = runnable(&world, id).remove(0);
+
+    assert_eq!(anonymous::origin(&world.store, &task), None);
+    assert!(!announce(&mut world, &task, task.id, 'a'));
+}
