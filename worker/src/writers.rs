@@ -33,7 +33,7 @@ struct User {
     has_cluster_scope: bool,
     /// The task whose anonymous volumes it has.
     origin: TaskId,
-    /// None if the service calls its data a cache.
+    /// None if the service has the scope `node`.
     slot: Option<(ServiceId, u32)>,
     /// None once the node itself stops the task.
     target: Mutex<Option<watch::Receiver<Target>>>,

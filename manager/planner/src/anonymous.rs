@@ -3,7 +3,7 @@
 //! ```text
 //!   a task starts ─> its node reports them ─> claims that name the slot ─> the next task gets their origin
 //! ```
-//! Owns: which services keep theirs, and the slots that these claims name.
+//! Owns: which services keep their anonymous volumes, and the slots that these claims name.
 //! Invariant: the claims of a slot are those of the volumes on which its newest task has started.
 
 use crate::Store;
@@ -28,7 +28,7 @@ pub(crate) fn are_kept(view: &Store, spec: &ServiceSpec) -> bool {
         && view.claims_volumes()
 }
 
-/// Returns the claims of one slot, or of all; none while the service calls its volumes a cache.
+/// Returns the claims of one slot, or of all; none while the service has the scope `node`.
 pub(crate) fn claims<'a>(
     view: &'a Store,
     service: &'a Service,
@@ -66,7 +66,7 @@ fn with_slot(claim: &VolumeClaim, slot: Option<SlotOfVolume>) -> Change {
     }))
 }
 
-/// Returns the ID in the name of an anonymous volume. So a report that is repeated makes the same claim.
+/// Derives the ID of an anonymous volume from its name, so that a repeated report makes the same claim.
 fn id_of(name: &str) -> Option<VolumeId> {
     let is_anonymous = name.len() == 64 && wsw_api::reference::is_hex(name);
     let digits = name.get(..32).filter(|_| is_anonymous)?;
@@ -87,7 +87,7 @@ fn may_have(view: &Store, task: &Task, named: TaskId) -> bool {
             || is_claimed_elsewhere())
 }
 
-/// Returns the changes that claim a reported volume; none if that is not this node's to ask, or too late.
+/// Returns the changes that claim a reported volume; none if the task is on another node, or has a successor.
 pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<Vec<Change>> {
     let task = view.task(&row.task).filter(|it| it.node == Some(node))?;
     let is_global = view.service(&task.service)?.spec.mode.is_global();
@@ -121,7 +121,7 @@ pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<
     };
     let new = with_slot(&claim, Some(own));
 
-    // The task has not got these, so they have older data. Only a person removes them.
+    // Volumes of an earlier origin have older data. They keep their claims, and leave the slot.
     let is_earlier =
         |it: &&Arc<VolumeClaim>| (it.anonymous.as_ref()).is_some_and(|it| it.origin != own.origin);
     let earlier = of_task(view, task).filter(is_earlier);

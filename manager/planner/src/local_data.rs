@@ -24,10 +24,10 @@ const REPORT_TIMEOUT: Nanos = 30 * SECOND;
 /// The node on which the next task of a slot runs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Home {
-    /// The task waits for it.
+    /// The task waits for this node, which has the data.
     Required(NodeId, Data),
-    /// The task waits until the last one has exited there, and then at most until this time. That one may write its
-    /// first data as it stops.
+    /// The previous task may write its first data as it stops. The next task waits for the node's report, at most
+    /// until this time, which is known once the previous task has exited.
     Undecided(NodeId, Data, Option<Time>),
     /// Any other node will do if the task does not fit there.
     Preferred(NodeId),
@@ -101,7 +101,7 @@ impl<'a> Homes<'a> {
         self.constraints.iter().all(|it| it.matches(node))
     }
 
-    /// Returns some of this data that such a writer has left on a node.
+    /// Returns the first of the `written` paths and volumes in which this kind of writer has left data on a node.
     fn found_on(&self, node: &Node, written: &[(NameDigest, Data)], by: Writer) -> Option<Data> {
         node.description.local_data.iter().find_map(|local| {
             let writer = match self.view.service(&local.service) {
@@ -128,7 +128,7 @@ impl<'a> Homes<'a> {
         self.found_on(node, &self.written(slot), Writer::Itself)
     }
 
-    /// Returns a path without data that a task of a drained node still has. The node says soon what it has left there.
+    /// Returns a path without data that a task of a drained node still has open. The node reports its content at the exit.
     fn undecided(&self, slot: u32, node: &NodeId) -> Option<Data> {
         let order = (self.service.spec.update.as_ref()).map(|it| it.order);
         let stops_now = order != Some(UpdateOrder::StartFirst) && self.view.answers(node);

@@ -1,4 +1,4 @@
-//! Volumes without a home that services write to. Each node has its own, so a slot stays with this node's.
+//! Volumes without a home that services write to. Each node has a separate copy, and a slot stays with its copy.
 
 use super::Volumes;
 use wsw_api::local_data::{Content, LocalData, NameDigest};
@@ -7,7 +7,7 @@ use wsw_api::volume::settings;
 use wsw_api::{ServiceId, TaskId};
 
 impl Volumes {
-    /// Tells the swarm of those that a task has, until the task is removed. Blocking.
+    /// Reports the volumes without a home that a task writes to, until the task is removed. Blocking.
     pub(crate) fn note_homeless(&self, task: TaskId, service: ServiceId, uses: &[Use]) {
         let state = self.lock();
         let is_homeless = |name: &str| {

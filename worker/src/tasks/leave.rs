@@ -31,7 +31,7 @@ impl Tasks {
                 continue;
             };
             let writes = |it: &Mount| !it.read_only && it.kind != MountKind::Tmpfs;
-            // Its image may declare some.
+            // The image may declare volumes that the spec lacks.
             let has_volumes =
                 || (self.executor.volume_store()).is_some_and(|it| !it.used_by(*id).is_empty());
             if container.mounts.iter().any(writes) || has_volumes() {

@@ -1,6 +1,6 @@
 //! Checks of a service's volumes, and of the writes that would end their backups.
 //!
-//! Owns: the warnings where Swarm's behaviour loses or splits data, and the refusal of a schedule by which
+//! Owns: the warnings where replicas split or share a volume, and the refusal of a schedule by which
 //! no backup would be made.
 //! Invariant: what a service has already is not refused again: earlier versions accepted more.
 

@@ -1,4 +1,4 @@
-//! What the swarm is told of the paths, so that it starts no service on another node without their files.
+//! The paths and the volumes without a home that the node reports, so that no service starts elsewhere without its data.
 
 use super::KeptPaths;
 use super::record::Kept;
