@@ -299,6 +299,8 @@ pub enum Write {
     Confirm {
         names: Vec<String>,
     },
+    /// Stores what nodes have of the [data without records](crate::local_data::UnrecordedData).
+    SetInventories(Vec<(NodeId, crate::local_data::Inventory)>),
 }
 
 impl Write {

@@ -6,6 +6,7 @@
 
 use crate::generic::GenericResource;
 use crate::id::{ClusterId, NodeId, ServiceId, UserId};
+use crate::local_data::UnrecordedData;
 pub use crate::meta::Meta;
 use crate::network::NetworkAddress;
 use crate::payload::PayloadData;
@@ -55,6 +56,9 @@ pub struct Cluster {
     /// From the level of [`Feature::RepositoryKeys`](crate::feature::Feature::RepositoryKeys) on.
     #[serde(default, skip_serializing_if = "BackupKeys::is_empty")]
     pub backup_keys: BackupKeys,
+    /// From the level of [`Feature::UnnamedData`](crate::feature::Feature::UnnamedData) on.
+    #[serde(default, skip_serializing_if = "UnrecordedData::is_empty")]
+    pub unrecorded_data: UnrecordedData,
 }
 
 /// What the managers keep about the keys of the swarm's backups. It outlives their settings.

@@ -65,6 +65,7 @@ pub fn entry(
         rotation: None,
         suspended: wsw_api::object::Suspensions::default(),
         backup_keys: wsw_api::object::BackupKeys::default(),
+        unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
     };
     let mut description = config.description.clone();
     description.hostname.clone_from(&config.hostname);

@@ -156,6 +156,8 @@ pub struct Found {
     pub loss: Option<String>,
     /// Services have written to the path.
     pub is_known: bool,
+    /// The path keeps no task on the node: other nodes can have its file system too, or it has only such files as logs.
+    pub ties_no_task: bool,
 }
 
 #[cfg(test)]

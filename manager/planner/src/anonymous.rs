@@ -45,10 +45,17 @@ pub(crate) fn of_task<'a>(
 ) -> impl Iterator<Item = &'a Arc<VolumeClaim>> {
     let service = view.service(&task.service).into_iter();
     service.flat_map(move |service| {
-        let is_own = |claim: &&Arc<VolumeClaim>| {
-            !service.spec.mode.is_global() || Some(claim.node) == task.node
-        };
-        claims(view, service, Some(task.slot)).filter(is_own)
+        let is_global = service.spec.mode.is_global();
+        let of_slot = (!is_global).then(|| claims(view, service, Some(task.slot)));
+        // The claims of the service itself are as many as the nodes.
+        let node = (task.node.as_ref())
+            .filter(|_| is_global && claims(view, service, None).next().is_some());
+        let on_node = node.into_iter().flat_map(|id| view.volume_claims_on(id));
+        let of_node = on_node.filter(|claim| {
+            let own = claim.anonymous.as_ref();
+            Some(claim.node) == task.node && own.is_some_and(|it| it.service == task.service)
+        });
+        of_slot.into_iter().flatten().chain(of_node)
     })
 }
 

@@ -6,7 +6,7 @@
 //! Invariants: the level is at most what each manager has announced, the leader included; it never
 //! falls.
 
-use crate::{Encoding, Store};
+use crate::{Encoding, Store, unrecorded_data};
 use wsw_api::error::{Error, Result};
 use wsw_api::feature::{FIRST_LEVEL, Feature, announced};
 use wsw_api::object::Cluster;
@@ -61,11 +61,19 @@ pub fn raise(view: &Store, own: u32) -> Option<Box<Cluster>> {
         .min()?;
     let level = lowest.min(own);
     (level > cluster.feature_level).then(|| {
-        Box::new(Cluster {
-            feature_level: level,
-            ..(**cluster).clone()
-        })
+        let mut raised = Box::new(Cluster::clone(cluster));
+        raise_to(view, &mut raised, level);
+        raised
     })
+}
+
+/// Raises the level of the cluster if it is lower, and begins the migrations of the levels between.
+pub(crate) fn raise_to(view: &Store, cluster: &mut Cluster, level: u32) {
+    let with_records = Feature::UnnamedData.level();
+    if cluster.feature_level < with_records && level >= with_records {
+        cluster.unrecorded_data = unrecorded_data::list(view);
+    }
+    cluster.feature_level = cluster.feature_level.max(level);
 }
 
 /// Refuses a manager that knows less than the log may contain.

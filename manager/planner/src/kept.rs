@@ -172,3 +172,14 @@ pub(crate) fn for_rollback(earlier: &Arc<ServiceSpec>, current: &ServiceSpec) ->
     }
     Arc::new(spec)
 }
+
+/// True if the next task of a slot continues the work of the last one, on whichever node.
+pub(crate) fn has_lasting_slots(spec: &ServiceSpec) -> bool {
+    match spec.mode {
+        ServiceMode::Replicated { .. } => true,
+        ServiceMode::ReplicatedJob {
+            total_completions, ..
+        } => total_completions <= 1,
+        ServiceMode::Global | ServiceMode::GlobalJob => false,
+    }
+}

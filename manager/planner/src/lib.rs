@@ -61,6 +61,7 @@ pub mod store;
 pub mod strays;
 mod subnets;
 pub mod trust;
+pub mod unrecorded_data;
 pub mod volumes;
 
 pub use agenda::Agenda;

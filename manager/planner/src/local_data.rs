@@ -4,13 +4,14 @@
 
 use crate::constraint::Constraint;
 use crate::volumes::{self, node_name};
-use crate::{Store, kept};
+use crate::{Store, kept, unrecorded_data};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
-use wsw_api::local_data::{Content, NameDigest};
+use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::object::{Node, Service};
-use wsw_api::spec::{Availability, ServiceMode, UpdateOrder};
+use wsw_api::spec::{Availability, UpdateOrder};
 use wsw_api::task::Task;
 use wsw_api::time::{Nanos, SECOND, Time};
 use wsw_api::volume::data::Data;
@@ -31,6 +32,20 @@ pub(crate) enum Home {
     Undecided(NodeId, Data, Option<Time>),
     /// Any other node will do if the task does not fit there.
     Preferred(NodeId),
+}
+
+/// Returns the local data of a node: what it has on record, and what it has from the time before records.
+pub(crate) fn rows<'a>(
+    view: &Store,
+    node: &'a Node,
+) -> impl Iterator<Item = Cow<'a, LocalData>> + use<'a> {
+    let recorded = &node.description.local_data;
+    let mut earlier = unrecorded_data::rows(view, node);
+    earlier.retain(|earlier| {
+        let is_same = |row: &&LocalData| (row.service, row.name) == (earlier.service, earlier.name);
+        (recorded.iter().filter(is_same)).all(|row| row.content == Content::Unwritten)
+    });
+    (recorded.iter().map(Cow::Borrowed)).chain(earlier.into_iter().map(Cow::Owned))
 }
 
 /// The homes of the slots of one service.
@@ -54,15 +69,8 @@ impl<'a> Homes<'a> {
     /// Returns nothing for a service that no local data can tie to a node.
     pub(crate) fn of(view: &'a Store, service: &'a Service) -> Option<Self> {
         let spec = &service.spec;
-        let has_lasting_slots = match spec.mode {
-            ServiceMode::Replicated { .. } => true,
-            ServiceMode::ReplicatedJob {
-                total_completions, ..
-            } => total_completions <= 1,
-            ServiceMode::Global | ServiceMode::GlobalJob => false,
-        };
         let may_be_tied = !spec.task.container.mounts.is_empty()
-            && has_lasting_slots
+            && kept::has_lasting_slots(spec)
             && view.knows(Feature::UnnamedData)
             && view.claims_volumes();
         let constraints =
@@ -79,22 +87,8 @@ impl<'a> Homes<'a> {
         (is_free && !homes.written(1).is_empty()).then_some(homes)
     }
 
-    /// Returns the local data that a slot writes to.
     fn written(&self, slot: u32) -> Vec<(NameDigest, Data)> {
-        let (view, spec) = (self.view, &self.service.spec);
-        let uses = kept::uses(spec).into_iter();
-        let written = uses.filter(|it| it.writes && !it.is_per_node);
-        let local = written.filter_map(|it| {
-            let name =
-                volumes::slot_name(self.service.id, &spec.annotations, it.data.name(), slot)?;
-            let has_home = || view.volume_claim(&name).is_some_and(|claim| claim.binds());
-            match it.data {
-                Data::Path(_) => Some(Data::Path(name)),
-                Data::Volume(_) if !has_home() => Some(Data::Volume(name)),
-                _ => None,
-            }
-        });
-        local.map(|it| (NameDigest::of(it.name()), it)).collect()
+        volumes::written_locally(self.view, self.service, slot)
     }
 
     fn allows(&self, node: &Node) -> bool {
@@ -103,7 +97,7 @@ impl<'a> Homes<'a> {
 
     /// Returns the first of the `written` paths and volumes in which this kind of writer has left data on a node.
     fn found_on(&self, node: &Node, written: &[(NameDigest, Data)], by: Writer) -> Option<Data> {
-        node.description.local_data.iter().find_map(|local| {
+        rows(self.view, node).find_map(|local| {
             let writer = match self.view.service(&local.service) {
                 Some(it) if it.id == self.service.id => Writer::Itself,
                 Some(_) => Writer::Other,
@@ -161,24 +155,59 @@ impl<'a> Homes<'a> {
         ))
     }
 
+    /// Returns the reason why an upgraded swarm cannot tell yet where the data of a slot without a task is.
+    fn unrecorded(&self, slot: u32) -> Option<String> {
+        // One of several replicas does not wait for a node that is away.
+        let counts =
+            |node: &&Node| self.allows(node) && (self.is_alone() || self.view.answers(&node.id));
+        self.written(slot).into_iter().find_map(|(_, data)| {
+            let node = unrecorded_data::awaited_nodes(self.view, &data).find(counts)?;
+            Some(format!(
+                "the swarm was upgraded, and {} has not said yet whether it has files in {data}; start that node or remove it, or choose a node with a constraint",
+                node_name(self.view, &node.id)
+            ))
+        })
+    }
+
     /// True if the service never has a second replica.
     fn is_alone(&self) -> bool {
         let rule = self.view.scale_rule(self.service);
         self.view.replicas(self.service) <= 1 && rule.is_none_or(|it| it.max <= 1)
     }
 
-    fn find_unused(&self, slot: u32) -> (Writer, Vec<(NodeId, Data)>) {
-        let written = self.written(slot);
+    /// Returns the nodes on which the first kind of writer has left some of this data. Those with the newest come last.
+    fn holders(
+        &self,
+        written: &[(NameDigest, Data)],
+        is_for_one: bool,
+    ) -> (Writer, Vec<(NodeId, Data)>) {
         let find = |by| {
             let allowed = self.view.nodes().filter(|node| self.allows(node));
             let found =
-                allowed.filter_map(|node| Some((node.id, self.found_on(node, &written, by)?)));
+                allowed.filter_map(|node| Some((node.id, self.found_on(node, written, by)?)));
             Some((by, Vec::from_iter(found))).filter(|(_, all)| !all.is_empty())
         };
         let writers = [Writer::Itself, Writer::Removed, Writer::Other];
         let (writer, mut found) =
             (writers.into_iter().find_map(find)).unwrap_or((Writer::Other, Vec::new()));
 
+        // Files that a task has written under a record are newer than those from the time before records.
+        let is_on_record = |(node, _): &(NodeId, Data)| {
+            let node = self.view.node(node);
+            let mut recorded = node.iter().flat_map(|it| &it.description.local_data);
+            recorded.any(|row| {
+                row.content != Content::Unwritten && written.iter().any(|it| it.0 == row.name)
+            })
+        };
+        found.sort_by_cached_key(is_on_record);
+        if is_for_one && found.last().is_some_and(is_on_record) {
+            found.retain(is_on_record);
+        }
+        (writer, found)
+    }
+
+    fn find_unused(&self, slot: u32) -> (Writer, Vec<(NodeId, Data)>) {
+        let (writer, mut found) = self.holders(&self.written(slot), self.is_alone());
         if !found.is_empty() && !self.is_alone() {
             let users = volumes::last_users(self.view, self.service);
             let used = BTreeSet::from_iter(users.iter().filter_map(|task| task.node));
@@ -187,12 +216,36 @@ impl<'a> Homes<'a> {
         (writer, found)
     }
 
+    /// Returns the node with the data that only this slot names, such as `/srv/db{{.Task.Slot}}`.
+    fn of_own_names(&self, slot: u32) -> Result<Option<Home>, String> {
+        let (mut own, of_next) = (self.written(slot), self.written(slot.wrapping_add(1)));
+        own.retain(|data| !of_next.contains(data));
+        match (!own.is_empty()).then(|| self.holders(&own, true)) {
+            Some((Writer::Itself | Writer::Removed, holders)) => self.only(holders),
+            Some((Writer::Other, _)) | None => Ok(None),
+        }
+    }
+
+    /// Returns the only holder of some data. An error asks for a choice between several.
+    fn only(&self, mut holders: Vec<(NodeId, Data)>) -> Result<Option<Home>, String> {
+        match (holders.pop(), holders.last()) {
+            (None, _) => Ok(None),
+            (Some((node, data)), None) => Ok(Some(Home::Required(node, data))),
+            (Some((one, data)), Some((other, _))) => Err(format!(
+                "{data} has files on {} and on {}; choose one with the constraint node.hostname==NODE",
+                node_name(self.view, other),
+                node_name(self.view, &one)
+            )),
+        }
+    }
+
     /// Returns the home of a slot; none if any node will do. An error is the reason why its task waits.
     pub(crate) fn of_slot(&mut self, slot: u32) -> Result<Option<Home>, String> {
         if let Some(why) = self.awaited(slot) {
             return Err(why);
         }
-        if let Some((task, node)) = self.last_task(slot) {
+        let last = self.last_task(slot);
+        if let Some((task, node)) = last {
             if let Some(data) = self.tying(slot, &node) {
                 return Ok(Some(Home::Required(node, data)));
             }
@@ -207,8 +260,17 @@ impl<'a> Homes<'a> {
             }
         }
 
-        let (writer, mut unused) = self.unused.take().unwrap_or_else(|| self.find_unused(slot));
+        if last.is_none()
+            && let Some(why) = self.unrecorded(slot)
+        {
+            return Err(why);
+        }
         let is_alone = self.is_alone();
+        if !is_alone && let Some(home) = self.of_own_names(slot)? {
+            return Ok(Some(home));
+        }
+
+        let (writer, mut unused) = self.unused.take().unwrap_or_else(|| self.find_unused(slot));
         // Copies of a service are removed after each run, and the next one may do without their files.
         let spec = &self.service.spec;
         let is_passing = spec.mode.is_job() || spec.task.container.is_one_off();
@@ -224,35 +286,41 @@ impl<'a> Homes<'a> {
             return Ok(best.map(|(node, data)| Home::Required(node, data)));
         }
 
-        let home = match (unused.pop(), unused.last()) {
-            (None, _) => Ok(None),
-            (Some((node, _)), _) if !must_wait => Ok(Some(Home::Preferred(node))),
-            (Some((node, data)), None) => Ok(Some(Home::Required(node, data))),
-            (Some((one, data)), Some((other, _))) => Err(format!(
-                "{data} has files on {} and on {}; choose one with the constraint node.hostname==NODE",
-                node_name(self.view, other),
-                node_name(self.view, &one)
-            )),
-        };
+        if must_wait {
+            return self.only(unused);
+        }
+        let home = unused.pop().map(|(node, _)| Home::Preferred(node));
         self.unused = (!is_alone).then_some((writer, unused));
-        home
+        Ok(home)
     }
 }
 
-/// Returns the node with the data of a service that joins this one, and that data.
-pub(crate) fn of_followers(view: &Store, service: &Service, slot: u32) -> Option<(NodeId, Data)> {
-    view.followers(service.name()).find_map(|follower| {
-        match Homes::of(view, follower)?.of_slot(slot) {
-            Ok(Some(Home::Required(node, data))) => Some((node, data)),
-            _ => None,
-        }
+/// Returns the node that a slot cannot do without, and its data. An error is the reason why the task waits.
+pub(crate) fn required(
+    view: &Store,
+    service: &Service,
+    slot: u32,
+) -> Result<Option<(NodeId, Data)>, String> {
+    let home = Homes::of(view, service).map_or(Ok(None), |mut homes| homes.of_slot(slot))?;
+    Ok(match home {
+        Some(Home::Required(node, data)) => Some((node, data)),
+        _ => None,
     })
+}
+
+/// The same for the first service that joins this one and has such data.
+pub(crate) fn of_followers(
+    view: &Store,
+    service: &Service,
+    slot: u32,
+) -> Result<Option<(NodeId, Data)>, String> {
+    let mut followers = view.followers(service.name());
+    (followers.find_map(|follower| required(view, follower, slot).transpose())).transpose()
 }
 
 /// Returns the data that keeps any slot of a service on this node.
 pub(crate) fn tying(view: &Store, service: &Service, node: &NodeId) -> Option<Data> {
-    let mut rows = view.node(node)?.description.local_data.iter();
-    rows.find(|it| it.content != Content::Unwritten)?;
+    rows(view, view.node(node)?).find(|it| it.content != Content::Unwritten)?;
     let mut homes = Homes::of(view, service)?;
 
     let on_node = view
@@ -269,8 +337,7 @@ pub(crate) fn tying(view: &Store, service: &Service, node: &NodeId) -> Option<Da
 
 /// Returns a service that needs the local data of a node, and that data.
 pub(crate) fn user_on<'a>(view: &'a Store, node: &NodeId) -> Option<(&'a Service, Data)> {
-    let rows = view.node(node)?.description.local_data.iter();
-    let ids = BTreeSet::from_iter(rows.map(|it| it.service));
+    let ids = BTreeSet::from_iter(rows(view, view.node(node)?).map(|it| it.service));
     let mut services = ids.iter().filter_map(|id| view.service(id));
     services.find_map(|service| {
         let is_pinned = kept::pinned(&service.spec) == Some(*node);

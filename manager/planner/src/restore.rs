@@ -11,6 +11,7 @@ use wsw_api::entry::{Change, MAX_ROWS};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::labels::{BACKUP, BACKUP_TO, COPY_ALLOW};
+use wsw_api::local_data::UnrecordedData;
 use wsw_api::object::{Cluster, Node, NodeState, NodeStatus};
 use wsw_api::outside;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
@@ -156,6 +157,11 @@ impl Recovery {
         };
         let mut cluster = Cluster::clone(cluster);
         cluster.backup_keys.postponed = backup_keys::postponed_at(store, Some(&self.from));
+        if self.survivors.is_empty() {
+            // No node is left to ask for the data of version 0.4.0, so the level rises without that migration.
+            cluster.unrecorded_data = UnrecordedData::default();
+            cluster.feature_level = cluster.feature_level.max(Feature::UnnamedData.level());
+        }
         let labels = &mut cluster.spec.annotations.labels;
         labels.insert(BACKUP_TO.into(), self.from.clone());
         if self.is_copy {

@@ -4,7 +4,7 @@
 //! mounts a plain volume of its name, unless the service is global or has the scope `node`.
 //! Never: changes a claim (`plan/claims.rs`, `control/volume.rs`).
 
-use crate::{Store, access, anonymous, strays};
+use crate::{Store, access, anonymous, kept, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::access::{Kind, Name};
@@ -12,11 +12,13 @@ use wsw_api::api_socket::DOCKER_PATHS;
 use wsw_api::feature::Feature;
 use wsw_api::host_labels;
 use wsw_api::labels;
+use wsw_api::local_data::NameDigest;
 use wsw_api::object::{NodeState, Service, Template};
 use wsw_api::placeholders::Fields;
 use wsw_api::spec::{
     Annotations, Availability, ContainerSpec, Mount, MountKind, ServiceMode, ServiceSpec,
 };
+use wsw_api::volume::data::Data;
 use wsw_api::volume::settings::BackupSettings;
 use wsw_api::volume::{ClaimState, Kinship, VolumeClaim, WantedImage, settings};
 use wsw_api::{DesiredState, NodeId, ServiceId, Task, TaskId, TaskState};
@@ -251,6 +253,26 @@ pub(crate) fn slot_name(
     };
     let name = expand(0, "a")?;
     (name == source || expand(1, "b")? == name).then_some(name)
+}
+
+/// Returns the paths and the volumes without a home that a slot writes to.
+pub(crate) fn written_locally(
+    view: &Store,
+    service: &Service,
+    slot: u32,
+) -> Vec<(NameDigest, Data)> {
+    let uses = kept::uses(&service.spec).into_iter();
+    let written = uses.filter(|it| it.writes && !it.is_per_node);
+    let local = written.filter_map(|it| {
+        let name = slot_name(service.id, &service.spec.annotations, it.data.name(), slot)?;
+        let has_home = || view.volume_claim(&name).is_some_and(|claim| claim.binds());
+        match it.data {
+            Data::Path(_) => Some(Data::Path(name)),
+            Data::Volume(_) if !has_home() => Some(Data::Volume(name)),
+            _ => None,
+        }
+    });
+    local.map(|it| (NameDigest::of(it.name()), it)).collect()
 }
 
 /// Returns the claim that keeps a task and its successors on the task's node.

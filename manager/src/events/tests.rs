@@ -86,6 +86,7 @@ fn cluster() -> Cluster {
         rotation: None,
         suspended: wsw_api::object::Suspensions::default(),
         backup_keys: wsw_api::object::BackupKeys::default(),
+        unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
     }
 }
 

@@ -275,6 +275,7 @@ mod tests {
             rotation: None,
             suspended: wsw_api::object::Suspensions::default(),
             backup_keys: wsw_api::object::BackupKeys::default(),
+            unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
         }
     }
 

@@ -61,6 +61,7 @@ pub use negotiate::{ApiVersion, NEWEST, OLDEST};
 pub use route_table::rules;
 pub use router::{discovery_router, router};
 pub use routes::ownership::admit_build;
+pub use routes::releases::data::ask_for_inventories;
 pub use rule::{Rule, Scope, searched_kind};
 pub use server::{PeerServer, serve, serve_source};
 pub use user_server::serve_users;

@@ -21,6 +21,7 @@ pub(crate) mod delivery;
 mod endpoints;
 mod force_new_cluster;
 pub(crate) mod image_events;
+mod inventories;
 mod keyvalue;
 mod knocks;
 mod leave;

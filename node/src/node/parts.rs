@@ -282,6 +282,7 @@ impl Node {
                         Box::pin(wsw_manager::job_calls::move_addresses(manager.clone())),
                         wsw_alerts::keep(manager.clone()),
                         super::knocks::keep(manager.clone()),
+                        super::inventories::keep(node.clone(), manager.clone()),
                         super::state_copies::keep(node.clone(), manager.clone()),
                         Box::pin(super::delivery::keep(node.clone(), manager.clone())),
                         super::backup_keys::keep(node.clone(), manager.clone(), bindings.clone()),

@@ -144,6 +144,7 @@ impl Volumes {
             is_known: !names.is_empty(),
             other_names: others.map(|it| it.display().to_string()).collect(),
             loss: self.kept.loss(path),
+            ties_no_task: super::kept_paths::ties_no_task(path),
             ..Found::default()
         }
     }

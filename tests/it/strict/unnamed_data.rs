@@ -2,16 +2,22 @@
 
 use crate::harness::gateway::Kind;
 use crate::harness::project::Project;
-use crate::harness::{Cluster, Node, Workload, for_each_kind, until_value};
+use crate::harness::{
+    Cluster, Node, Release, Setup, Version, Workload, for_each_kind, require, until_value,
+};
+use std::collections::BTreeSet;
 use std::fs;
 
 for_each_kind!(
     anonymous_volume_goes_from_task_to_task,
     anonymous_volume_keeps_its_service_on_a_node_until_it_is_moved,
+    command_leaves_no_anonymous_volume_behind,
+    command_waits_for_the_node_with_the_data_of_its_service,
     global_service_keeps_its_anonymous_volume,
     path_with_data_keeps_its_service_on_a_node,
     replica_stays_with_the_volume_of_its_node,
     restored_swarm_waits_for_a_node_that_may_have_a_newer_copy,
+    service_that_is_stopped_during_the_upgrade_finds_its_data,
 );
 
 fn volumes(node: &Node) -> String {
@@ -35,6 +41,24 @@ fn database(kind: Kind, mount: &str) -> Cluster {
     cluster.manager.wait_running("db", 1);
     cluster.set_availability(&cluster.workers[1], "active");
     cluster
+}
+
+/// Returns a directory that every task can write to, and its mount.
+fn bind_mount() -> (tempfile::TempDir, String) {
+    let disk = tempfile::tempdir().unwrap();
+    let open = std::os::unix::fs::PermissionsExt::from_mode(0o777);
+    fs::set_permissions(disk.path(), open).unwrap();
+    let mount = format!("type=bind,source={}", disk.path().display());
+    (disk, mount)
+}
+
+/// Returns the `service run` of `db` that adds a `y` to the file of its starts.
+fn command(kind: Kind) -> Vec<&'static str> {
+    let program: &[&str] = match kind {
+        Kind::Wasm => &["append:/data/starts:y"],
+        Kind::Container => &["sh", "-c", "printf y >>/data/starts"],
+    };
+    [&["service", "run", "db"], program].concat()
 }
 
 fn anonymous_volume_goes_from_task_to_task(kind: Kind) {
@@ -100,13 +124,8 @@ fn global_service_keeps_its_anonymous_volume(kind: Kind) {
 }
 
 fn path_with_data_keeps_its_service_on_a_node(kind: Kind) {
-    let disk = tempfile::tempdir().unwrap();
-    fs::set_permissions(
-        disk.path(),
-        std::os::unix::fs::PermissionsExt::from_mode(0o777),
-    )
-    .unwrap();
-    let cluster = database(kind, &format!("type=bind,source={}", disk.path().display()));
+    let (disk, mount) = bind_mount();
+    let cluster = database(kind, &mount);
     let (manager, [home, other]) = (&cluster.manager, &cluster.workers[..].as_array().unwrap());
     let starts = || fs::read_to_string(disk.path().join("starts")).unwrap_or_default();
     until_value("the start", starts, |it| it == "x");
@@ -210,4 +229,93 @@ fn restored_swarm_waits_for_a_node_that_may_have_a_newer_copy(kind: Kind) {
             .ok(),
     };
     manager.wait_starts("data", 2);
+}
+
+fn command_leaves_no_anonymous_volume_behind(kind: Kind) {
+    let (node, workload) = (Node::swarm(), Workload::from(kind));
+    workload.load([&node]);
+    workload.create(&node, "db", "type=volume", &[]);
+    let volume = only_volume(&node);
+
+    node.wsw(&command(kind)).ok();
+    until_value("one volume", || volumes(&node), |all| *all == volume);
+    node.wait_claims("{{.Name}}", &volume);
+}
+
+fn command_waits_for_the_node_with_the_data_of_its_service(kind: Kind) {
+    let (disk, mount) = bind_mount();
+    let cluster = database(kind, &mount);
+    let (manager, home) = (&cluster.manager, &cluster.workers[0]);
+    let starts = || fs::read_to_string(disk.path().join("starts")).unwrap_or_default();
+    until_value("the start", starts, |it| it == "x");
+    cluster.set_availability(home, "drain");
+    manager.wait_reason("db", "to run without its files");
+
+    std::thread::scope(|scope| {
+        let run = scope.spawn(|| manager.wsw(&command(kind)));
+        let list = || manager.line("service ls -q --filter name=db-run").ok();
+        let copy = until_value("the command's service", list, |it| !it.is_empty());
+        manager.wait_reason(copy.trim(), "to run without its files");
+        assert_eq!(starts(), "x");
+
+        cluster.set_availability(home, "active");
+        run.join().unwrap().ok();
+    });
+    assert!(starts().contains('y'));
+}
+
+fn service_that_is_stopped_during_the_upgrade_finds_its_data(kind: Kind) {
+    require!(Version::V0_4.has_binary());
+    let (release, workload) = (Release::empty(Version::V0_4), Workload::from(kind));
+    let binary = release.binary();
+    let released = || {
+        Cluster::apart_of(Setup {
+            binary: Some(binary.clone()),
+            ..Setup::default()
+        })
+    };
+    let mut cluster = Cluster {
+        manager: released(),
+        workers: vec![released()],
+    };
+    cluster.manager.line("swarm init").ok();
+    cluster.join(&cluster.workers[0]);
+    workload.load(cluster.nodes());
+
+    // A volume of two replicas has no claim. Both nodes see the same path.
+    let (disk, mount) = bind_mount();
+    let starts = || fs::read_to_string(disk.path().join("starts")).unwrap_or_default();
+    let on_worker = "--constraint=node.role==worker";
+    workload.create(
+        &cluster.manager,
+        "db",
+        "source=data",
+        &[on_worker, "--replicas=2"],
+    );
+    workload.create(&cluster.manager, "site", &mount, &[on_worker]);
+    cluster.workers[0].wait_starts("data", 2);
+    until_value("the start", starts, |it| it == "x");
+    for service in ["db", "site"] {
+        let stop = "service update -d --replicas=0 --constraint-rm=node.role==worker";
+        cluster.manager.line_with(stop, &[&[service]]).ok();
+    }
+    let local = || cluster.workers[0].local();
+    until_value("the tasks to exit", local, BTreeSet::is_empty);
+
+    cluster.workers[0].terminate();
+    cluster.manager.terminate();
+    cluster.manager.restart_upgraded();
+    let has_risen = |log: &String| log.contains("raising the feature level");
+    until_value("the level to rise", || cluster.manager.log(), has_risen);
+    cluster.manager.line("service scale -d db=1 site=1").ok();
+    cluster.manager.wait_reason("db", "has not said yet");
+
+    cluster.workers[0].restart_upgraded();
+    cluster.workers[0].wait_starts("data", 3);
+    cluster
+        .manager
+        .wait_reason("site", "choose one with the constraint");
+    let choose = "service update -d --constraint-add=node.role==worker site";
+    cluster.manager.line(choose).ok();
+    until_value("the next start", starts, |it| it == "xx");
 }

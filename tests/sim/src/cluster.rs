@@ -313,6 +313,7 @@ fn first_entry(common: &Common, host: &Host, raft_id: u64) -> Entry {
         rotation: None,
         suspended: wsw_api::object::Suspensions::default(),
         backup_keys: wsw_api::object::BackupKeys::default(),
+        unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
     };
     let node = Node {
         id: host.node,

@@ -134,6 +134,7 @@ pub(crate) fn authorize(view: &Store, user: &User, write: &Write) -> Result<()> 
         | Write::HandOverVolumeJob { .. }
         | Write::SetBindingSeed { .. }
         | Write::ConfirmBinding { .. }
+        | Write::SetInventories(_)
         | Write::AsUser { .. }
         | Write::PutUser { .. }
         | Write::RemoveUser { .. }

@@ -1,12 +1,12 @@
 //! Writes with which the leader records the keys that it has added to repositories.
 
-use super::Decision;
+use super::{Decision, change_cluster};
 use crate::{Store, backup_keys};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use wsw_api::entry::{Change, Guard, Outcome};
+use wsw_api::entry::{Change, Outcome};
 use wsw_api::id::JobId;
-use wsw_api::object::{BackupKeys, Cluster};
+use wsw_api::object::BackupKeys;
 use wsw_api::payload::PayloadData;
 use wsw_api::volume::MoveProgress;
 
@@ -54,16 +54,5 @@ pub(super) fn confirm_binding(view: &Store, url: &str) -> Decision {
 }
 
 fn change_keys(view: &Store, change: impl FnOnce(&mut BackupKeys)) -> Decision {
-    let Some(old) = view.cluster() else {
-        return done(None);
-    };
-    let mut cluster = Cluster::clone(old);
-    change(&mut cluster.backup_keys);
-    if cluster.backup_keys == old.backup_keys {
-        return done(None);
-    }
-    Decision {
-        guards: vec![Guard::ClusterVersion(old.meta.version)],
-        ..done([Change::PutCluster(Box::new(cluster))])
-    }
+    change_cluster(view, |cluster| change(&mut cluster.backup_keys))
 }

@@ -33,10 +33,13 @@ mod volume;
 #[cfg(test)]
 mod tests;
 
-use crate::{Mint, Store};
+use crate::{Mint, Store, unrecorded_data};
 use wsw_api::control::Write;
 use wsw_api::entry::{Change, Guard, Outcome};
 use wsw_api::error::Result;
+use wsw_api::id::NodeId;
+use wsw_api::local_data::Inventory;
+use wsw_api::object::Cluster;
 use wsw_api::time::Time;
 
 pub use cluster::check as check_cluster;
@@ -51,6 +54,30 @@ pub struct Decision {
     pub guards: Vec<Guard>,
     pub changes: Vec<Change>,
     pub outcome: Outcome,
+}
+
+/// Decides on a change that the leader makes to its own records in the cluster's object.
+fn change_cluster(view: &Store, change: impl FnOnce(&mut Cluster)) -> Decision {
+    let mut decision = Decision {
+        guards: Vec::new(),
+        changes: Vec::new(),
+        outcome: Outcome::Done,
+    };
+    if let Some(old) = view.cluster() {
+        let mut cluster = Box::new(Cluster::clone(old));
+        change(&mut cluster);
+        if *cluster != **old {
+            decision.guards = vec![Guard::ClusterVersion(old.meta.version)];
+            decision.changes = vec![Change::PutCluster(cluster)];
+        }
+    }
+    decision
+}
+
+fn set_inventories(view: &Store, answers: &[(NodeId, Inventory)]) -> Decision {
+    change_cluster(view, |cluster| {
+        unrecorded_data::record(view, &mut cluster.unrecorded_data, answers);
+    })
 }
 
 /// Checks one write against the state and turns it into guards and changes.
@@ -157,6 +184,7 @@ pub fn handle(view: &Store, write: &Write, now: Time, mint: &mut Mint<'_>) -> Re
             Ok(backup_keys::set_seed(view, seed, postponed))
         }
         Write::ConfirmBinding { url } => Ok(backup_keys::confirm_binding(view, url)),
+        Write::SetInventories(answers) => Ok(set_inventories(view, answers)),
         Write::AsUser { user, write } => {
             access::check_write(view, user, write).and_then(|()| handle(view, write, now, mint))
         }

@@ -52,7 +52,7 @@ pub fn suspend<E>(
     let level = Feature::Suspensions.level();
     if own_level >= level {
         // The backup may be of an earlier version, but this manager is the only one now.
-        cluster.feature_level = cluster.feature_level.max(level);
+        crate::feature_level::raise_to(view, &mut cluster, level);
         let mut sources = std::mem::take(&mut cluster.suspended.sources);
         for source in view.sources().filter(|it| !it.is_paused) {
             sources.insert(source.stack.clone());

@@ -111,6 +111,8 @@ mod together_tests;
 #[cfg(test)]
 mod unnamed_data_tests;
 #[cfg(test)]
+mod unrecorded_data_tests;
+#[cfg(test)]
 mod update_change_tests;
 #[cfg(test)]
 mod update_tests;

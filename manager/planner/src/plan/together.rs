@@ -6,7 +6,7 @@ use super::claims::Claims;
 use super::nodes::takes_tasks;
 use super::work::Work;
 use crate::constraint::Constraint;
-use crate::local_data::{Home, Homes};
+use crate::local_data;
 use crate::volumes::{Mounted, node_name};
 use crate::{Store, joins};
 use std::collections::BTreeSet;
@@ -29,11 +29,12 @@ pub(super) fn bound_node(
     let Some(service) = joined else {
         return Ok(home);
     };
-    let local = || match Homes::of(view, service)?.of_slot(slot) {
-        Ok(Some(Home::Required(node, data))) => Some((node, data.to_string())),
-        _ => None,
+    let home = match home {
+        None => {
+            local_data::required(view, service, slot)?.map(|(node, data)| (node, data.to_string()))
+        }
+        claimed => claimed,
     };
-    let home = home.or_else(local);
     let is_follower = joins::partner(&service.spec.task).is_some();
     match (home, by_joins(view, service, slot)?) {
         (Some((home, volume)), Some((node, partner))) if is_follower && home != node => {
@@ -55,7 +56,10 @@ fn by_joins(
     let Some(partner) = joins::partner(&service.spec.task) else {
         let claim = wanted_by_followers(view, service, slot);
         let claimed = claim.map(|it| (it.node, Data::Volume(it.name.clone())));
-        let home = claimed.or_else(|| crate::local_data::of_followers(view, service, slot));
+        let home = match claimed {
+            None => local_data::of_followers(view, service, slot)?,
+            claimed => claimed,
+        };
         return Ok(home.map(|(node, data)| (node, format!("{data} of a service that joins it"))));
     };
     let nodes = joins::nodes(view, partner, slot);

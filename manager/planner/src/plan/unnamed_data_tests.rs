@@ -14,7 +14,7 @@ use wsw_api::task::{Task, TaskState};
 use wsw_api::time::SECOND;
 use wsw_api::volume::AnonymousVolume;
 
-const PATH: &str = "/srv/rows";
+pub(super) const PATH: &str = "/srv/rows";
 
 fn name(digit: char) -> String {
     digit.to_string().repeat(64)
@@ -181,7 +181,7 @@ fn the_claim_of_an_anonymous_volume_outlives_its_service() {
     assert_eq!(is_orphan(&world), Some(true));
 }
 
-fn with_path(name: &str) -> ServiceSpec {
+pub(super) fn with_path(name: &str) -> ServiceSpec {
     let mut spec = spec(name, 1);
     spec.task.container.mounts.push(Mount {
         source: PATH.into(),
@@ -191,7 +191,7 @@ fn with_path(name: &str) -> ServiceSpec {
     spec
 }
 
-fn describe(world: &mut World, node: u64, service: ServiceId, content: Content) {
+pub(super) fn describe(world: &mut World, node: u64, service: ServiceId, content: Content) {
     world.set_node(node, |node| {
         Arc::make_mut(&mut node.description).local_data = vec![LocalData {
             name: NameDigest::of(PATH),
@@ -421,4 +421,27 @@ fn a_command_leaves_no_claimed_volume_behind() {
 
     assert_eq!(anonymous::origin(&world.store, &task), None);
     assert!(!announce(&mut world, &task, task.id, 'a'));
+}
+
+#[test]
+fn each_slot_returns_to_the_node_of_its_own_path() {
+    let (mut world, mut spec) = (World::latest(3), with_path("db"));
+    spec.task.container.mounts[0].source = "/srv/db{{.Task.Slot}}".into();
+    spec.mode = ServiceMode::Replicated { replicas: 0 };
+    let service = world.create(spec);
+    world.set_node(3, |node| {
+        let row = |path| LocalData {
+            name: NameDigest::of(path),
+            service,
+            stack: None,
+            content: Content::Written,
+        };
+        Arc::make_mut(&mut node.description).local_data = ["/srv/db1", "/srv/db2"].map(row).into();
+    });
+
+    world.update(service, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 2 };
+    });
+    let nodes = Vec::from_iter(runnable(&world, service).iter().map(|task| task.node));
+    assert_eq!(nodes, [Some(node_id(3)); 2]);
 }

@@ -80,6 +80,7 @@ impl Store {
             rotation: None,
             suspended: Suspensions::default(),
             backup_keys: wsw_api::object::BackupKeys::default(),
+            unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
             ..without_place(cluster)
         });
         let mut seen = Self {

@@ -103,7 +103,7 @@ async fn unused(call: &Call, whole: &Store, stack: &str, mut names: Vec<Name>) -
         .nodes()
         .map(|node| node.id)
         .filter(|id| !whole.is_down(id));
-    let answers = data::ask(call, whole, "", (asked, nodes.collect()))
+    let answers = data::ask(&*call.backend, whole, "", (asked, nodes.collect()))
         .await
         .answers;
     let reports = answers.values().filter_map(|answer| match answer {

@@ -75,6 +75,7 @@ impl Fixture {
             rotation: None,
             suspended: wsw_api::object::Suspensions::default(),
             backup_keys: wsw_api::object::BackupKeys::default(),
+            unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
         };
         self.state.lock().swarm = true;
         self.apply(vec![

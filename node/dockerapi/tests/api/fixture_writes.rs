@@ -115,6 +115,7 @@ impl Fixture {
             | Write::HandOverVolumeJob { .. }
             | Write::SetBindingSeed { .. }
             | Write::ConfirmBinding { .. }
+            | Write::SetInventories(_)
             | Write::AsUser { .. }
             | Write::PutUser { .. }
             | Write::RemoveUser { .. }

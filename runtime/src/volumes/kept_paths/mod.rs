@@ -87,6 +87,12 @@ pub(crate) fn is_written(container: &ContainerSpec, labels: &Labels, path: &Path
     uses.any(|it| it.writes && matches!(&it.data, Data::Path(own) if Path::new(own) == path))
 }
 
+/// True for a path that other nodes can have too, or whose files are no data. Blocking.
+pub(crate) fn ties_no_task(path: &Path) -> bool {
+    let tree = Tree::at(path);
+    tree.is_shared() || !Listing::default().next(&tree, false).has_found_data()
+}
+
 /// Returns what tells each path from another one in its place.
 pub(crate) async fn identities(paths: Vec<PathBuf>) -> Result<Vec<Option<Identity>>> {
     files::blocking(move || Ok(paths.iter().map(|it| identity(it)).collect())).await?

@@ -8,7 +8,8 @@ use std::path::Path;
 use std::time::Duration;
 
 pub const CROSSINGS: &[Command] = &[
-    (60, |_| {}),
+    (59, |_| {}),
+    (1, replace_task_on_anonymous_volume),
     (1, stop_daemon),
     (1, start_on_full_disk),
     (1, mistype_volume),
@@ -134,13 +135,13 @@ fn remove_bystander(it: &Operator, node: usize) {
     until_value("the end of the bystander", running, String::is_empty);
 }
 
-fn remove_scratch(it: &Operator, node: usize) {
+fn remove_with_volume(it: &Operator, node: usize, volume: &str) {
     remove_bystander(it, node);
     until("the removal of the volume", || {
-        let removal = it.node(node).line("volume rm scratch");
+        let removal = it.node(node).wsw(&["volume", "rm", volume]);
         (removal.code == 0).then_some(()).ok_or(removal.err)
     });
-    let is_claimed = || has_claim(it, |claim| claim["Name"] == "scratch");
+    let is_claimed = || has_claim(it, |claim| claim["Name"] == volume);
     assert!(within(PATIENCE, || !is_claimed()), "its claim stays");
 }
 
@@ -161,7 +162,7 @@ fn start_on_full_disk(it: &mut Operator) {
     it.disk.limit_inodes(1 << 20);
     std::fs::remove_file(filler).unwrap();
     it.gather_nodes();
-    remove_scratch(it, WORKERS);
+    remove_with_volume(it, WORKERS, "scratch");
 }
 
 /// A service with the name of a removed one gets its volume. A volume with the name of a removed one is new.
@@ -174,12 +175,57 @@ fn use_name_again(it: &mut Operator) {
     remove_bystander(it, first);
     start_bystander(it, Workload::Wasm, None);
     it.node(first).wait_starts("scratch", 2);
-    remove_scratch(it, first);
+    remove_with_volume(it, first, "scratch");
 
     let second = it.dice.below(count);
     start_bystander(it, Workload::Wasm, Some(second));
     it.node(second).wait_starts("scratch", 1);
-    remove_scratch(it, second);
+    remove_with_volume(it, second, "scratch");
+}
+
+/// Each next task of a replica gets its anonymous volume, whatever has ended the last one.
+fn replace_task_on_anonymous_volume(it: &mut Operator) {
+    it.repair();
+    let node = (1 + it.dice.below(WORKERS)).max(it.first_victim());
+    let (id, workload) = (
+        it.node(node).id(),
+        [Workload::Container, Workload::Wasm][it.dice.below(2)],
+    );
+    let pin = format!("node.id=={id}");
+    workload.create(
+        it.node(0),
+        "bystander",
+        "type=volume",
+        &["--constraint", &pin],
+    );
+    it.node(0).wait_running("bystander", 1);
+    let mounts = it
+        .node(node)
+        .line("inspect -f {{range.Mounts}}{{.Name}}{{end}} bystander.1");
+    let volume = mounts.ok().trim().to_owned();
+    it.node(node).wait_starts(&volume, 1);
+
+    let free = format!("service update -d --force --constraint-rm {pin} bystander");
+    it.node(0).line(&free).ok();
+    it.node(node).wait_starts(&volume, 2);
+    match it.dice.below(3) {
+        0 => {
+            it.node(0).line("service scale bystander=0").ok();
+            it.node(0).line("service scale -d bystander=1").ok();
+        }
+        1 => {
+            it.cluster.set_availability(it.node(node), "drain");
+            it.node(0).wait_reason("bystander", "which is drained");
+        }
+        _ => {
+            it.note(&format!("node {node} loses power"));
+            it.node_mut(node).lose_power();
+            it.node_mut(node).restart();
+        }
+    }
+    it.gather_nodes();
+    it.node(node).wait_starts(&volume, 3);
+    remove_with_volume(it, node, &volume);
 }
 
 /// The copy gets the data, and leaves the swarm, its floating address and its backups alone.

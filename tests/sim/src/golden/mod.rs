@@ -32,6 +32,7 @@ mod scale;
 mod stored;
 mod suspensions;
 mod tables;
+mod unnamed_data;
 mod volumes;
 mod walk;
 
@@ -111,6 +112,7 @@ pub fn all() -> Vec<Form> {
         .chain(credentials::all())
         .chain(owners::all())
         .chain(backup_keys::all())
+        .chain(unnamed_data::all())
         .chain(fetches::all())
         .collect()
 }

@@ -403,6 +403,7 @@ pub fn cluster() -> Cluster {
         rotation: Some(Box::new(rotation())),
         suspended: wsw_api::object::Suspensions::default(),
         backup_keys: wsw_api::object::BackupKeys::default(),
+        unrecorded_data: wsw_api::local_data::UnrecordedData::default(),
     }
 }
 

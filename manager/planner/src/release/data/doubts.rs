@@ -3,7 +3,7 @@
 //! Never: refuses a release. A client that nobody watches asks for `--force`.
 
 use super::{Fate, Line, Placed, Survey};
-use crate::{Store, kept, volumes};
+use crate::{Store, kept, local_data, volumes};
 use std::collections::BTreeSet;
 use wsw_api::access::{Kind, Name, nearest_stack, stack_of};
 use wsw_api::labels::{BACKUP_PATHS, SCOPE};
@@ -170,7 +170,7 @@ fn unreachable_path(
             .nodes()
             .filter(|it| !survey.answers.contains_key(&it.id));
         let mut others = silent.filter(|it| Some(it.id) != line.node);
-        let node = others.find(|it| it.description.local_data.iter().any(is_left))?;
+        let node = others.find(|it| local_data::rows(view, it).any(|row| is_left(&row)))?;
         Some(format!(
             "{} begins anew, and the earlier data is in a path on {}, from where no answer comes",
             line.data,

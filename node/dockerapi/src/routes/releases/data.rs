@@ -4,11 +4,13 @@
 //! Never: decides where data is (`wsw_planner::release::data`).
 
 use crate::access::DATA;
+use crate::backend::Backend;
 use crate::call::{self, Call};
 use crate::error::{Answer as Response, ApiError};
 use crate::forward;
 use axum::body::Body;
 use axum::extract::Request;
+use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -28,12 +30,15 @@ use wsw_api::volume::data::{self, Data, Found};
 use wsw_api::{Error, NodeId};
 use wsw_engine_types::release::PlannedData;
 use wsw_planner::release::data::{Answer, Line, is_named_by_release};
+use wsw_planner::unrecorded_data::{Answers, Question};
 use wsw_planner::{Store, volumes};
 
 /// Nodes that are asked at a time.
 const MAX_ASKED: usize = 128;
 /// Time that a node has to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time in which a node looks at a path. One that takes longer may be a mount that hangs, and counts as having files.
+const PATH_TIMEOUT: Duration = Duration::from_secs(20);
 /// Time in which a node measures volumes. The plan shows the others without a size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Label of a container with its service, as Compose sets it.
@@ -96,7 +101,7 @@ impl Leftover {
 
 /// Asks nodes what they have of some data, and for the leftovers of Compose.
 pub async fn ask(
-    call: &Call,
+    backend: &dyn Backend,
     view: &Store,
     stack: &str,
     (data, nodes): (BTreeSet<Data>, BTreeSet<NodeId>),
@@ -105,14 +110,14 @@ pub async fn ask(
     let (able, old): (Vec<NodeId>, Vec<NodeId>) = nodes.into_iter().partition(|id| {
         let level = view.node(id).map(|node| announced(&node.description));
         level.is_none_or(|level| level >= Feature::KeptData.level())
-            || call.backend.node_id() == Some(*id)
+            || backend.node_id() == Some(*id)
     });
     all.answers
         .extend(old.into_iter().map(|id| (id, Answer::TooOld)));
     let reports = stream::iter(able).map(|id| async move {
         (
             id,
-            timeout(ANSWER_TIMEOUT, ask_one(call, id, stack, data)).await,
+            timeout(ANSWER_TIMEOUT, ask_one(backend, id, stack, data)).await,
         )
     });
     let reports: Vec<_> = reports.buffer_unordered(MAX_ASKED).collect().await;
@@ -134,14 +139,28 @@ pub async fn ask(
     all
 }
 
+/// Asks nodes for their data from the time without records. A node that is too old to be asked has found nothing.
+pub async fn ask_for_inventories(
+    backend: &dyn Backend,
+    view: &Store,
+    question: &Question,
+) -> Answers {
+    let answers = ask(backend, view, "", question.parts()).await.answers;
+    let found = answers.into_iter().map(|(node, answer)| match answer {
+        Answer::Has(found) => (node, found),
+        Answer::TooOld => (node, BTreeMap::new()),
+    });
+    found.collect()
+}
+
 async fn ask_one(
-    call: &Call,
+    backend: &dyn Backend,
     node: NodeId,
     stack: &str,
     data: &BTreeSet<Data>,
 ) -> Result<Report, ApiError> {
-    if call.backend.node_id() == Some(node) {
-        return Ok(report(call, stack, data).await);
+    if backend.node_id() == Some(node) {
+        return Ok(report(backend, stack, data).await);
     }
     let body = Body::from(serde_json::json!(data).to_string());
     let request = Request::post(format!(
@@ -151,7 +170,7 @@ async fn ask_one(
     .header(CONTENT_TYPE, "application/json")
     .body(body);
     let request = request.map_err(|error| ApiError::invalid(error.to_string()))?;
-    forward::json(forward::send(&*call.backend, Some(node), Purpose::Data, request).await?).await
+    forward::json(forward::send(backend, Some(node), Purpose::Data, request).await?).await
 }
 
 /// `POST /wsw/data`: what this node has of the data in the request.
@@ -160,30 +179,30 @@ pub async fn of_node(mut call: Call) -> Response {
     let data = serde_json::from_slice(&body);
     let data = data.map_err(|error| ApiError::invalid(format!("invalid JSON: {error}")))?;
     let stack = call.query.get("stack").unwrap_or_default();
-    call::ok(&report(&call, stack, &data).await)
+    call::ok(&report(&*call.backend, stack, &data).await)
 }
 
-async fn report(call: &Call, stack: &str, asked: &BTreeSet<Data>) -> Report {
-    call.backend.containers_adopted().await;
-    call.backend.ask_volume_plugins().await;
+async fn report(backend: &dyn Backend, stack: &str, asked: &BTreeSet<Data>) -> Report {
+    backend.containers_adopted().await;
+    backend.ask_volume_plugins().await;
     let paths = asked.iter().filter(|it| matches!(it, Data::Path(_)));
     let paths = paths.map(|it| it.name().into()).collect();
     Report {
-        earlier_paths: call.backend.paths_left_by(stack, paths).await,
-        found: find(call, asked).await,
-        leftovers: leftovers(call).await,
+        earlier_paths: backend.paths_left_by(stack, paths).await,
+        found: find(backend, asked).await,
+        leftovers: leftovers(backend).await,
     }
 }
 
-async fn leftovers(call: &Call) -> Vec<Leftover> {
+async fn leftovers(backend: &dyn Backend) -> Vec<Leftover> {
     let mut all = Vec::new();
-    for volume in call.backend.volumes() {
+    for volume in backend.volumes() {
         let mut users = volume
             .users
             .iter()
             .filter(|_| volume.labels.contains_key(ANONYMOUS));
         let leftover = users.find_map(|id| {
-            let task = call.backend.task(*id)?;
+            let task = backend.task(*id)?;
             let labels = &task.template.as_ref()?.spec.container.labels;
             Some(Leftover {
                 service: format!("{}_{}", labels.get(PROJECT)?, labels.get(SERVICE)?),
@@ -199,8 +218,8 @@ async fn leftovers(call: &Call) -> Vec<Leftover> {
 }
 
 /// The name of a volume may end with `*`.
-async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
-    let tasks = call.backend.tasks();
+async fn find(backend: &dyn Backend, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
+    let tasks = backend.tasks();
     let running = tasks
         .iter()
         .filter(|task| task.is_running())
@@ -214,10 +233,10 @@ async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
             ))
         });
     let running: Vec<_> = running.collect();
-    let (mut all, deadline) = (Vec::new(), Instant::now() + SIZE_TIMEOUT);
+    let mut all = Vec::new();
     let expand = |data: &Data| match data.name().strip_suffix('*') {
         Some(stem) if matches!(data, Data::Volume(_)) => {
-            let names = call.backend.volumes().into_iter().map(|volume| volume.name);
+            let names = backend.volumes().into_iter().map(|volume| volume.name);
             names
                 .filter(|name| name.starts_with(stem))
                 .map(Data::Volume)
@@ -226,33 +245,18 @@ async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
         _ => vec![data.clone()],
     };
     let asked: Vec<Data> = asked.iter().flat_map(expand).collect();
+    // All at once, so that a path that hangs takes no time from the others.
+    let paths = asked.iter().filter(|data| matches!(data, Data::Path(_)));
+    let paths = paths.map(|data| async move { (data, find_path(backend, data.name()).await) });
+    let mut paths = BTreeMap::from_iter(join_all(paths).await);
+
+    let deadline = Instant::now() + SIZE_TIMEOUT;
     for data in &asked {
-        let mut found = Found::default();
-        let path = match data {
-            Data::Path(path) => {
-                found = call.backend.past_of(path).await;
-                PathBuf::from(path)
-            }
-            Data::Volume(name) | Data::Storage(name) => {
-                let Some(volume) = call.backend.volume(name) else {
-                    continue;
-                };
-                found.is_storage = volume.driver != LOCAL_DRIVER
-                    || volume.options.values().any(|it| !it.is_empty());
-                if !found.is_storage && Instant::now() < deadline {
-                    let measured = timeout_at(deadline, call.backend.volume_size(name)).await;
-                    found.bytes = measured.ok().and_then(Result::ok);
-                }
-                volume.mountpoint
-            }
+        let found = match data {
+            Data::Path(_) => paths.remove(data).flatten(),
+            Data::Volume(name) | Data::Storage(name) => find_volume(backend, name, deadline).await,
         };
-        if !found.is_storage {
-            match has_files(path).await {
-                Some(has_files) => found.has_files = has_files,
-                None if found.loss.is_some() => {}
-                None => continue,
-            }
-        }
+        let Some(mut found) = found else { continue };
         let writers = (running.iter())
             .filter(|(.., uses)| uses.iter().any(|it| it.writes && it.data.overlaps(data)));
         found.writers = writers
@@ -261,6 +265,44 @@ async fn find(call: &Call, asked: &BTreeSet<Data>) -> Vec<(Data, Found)> {
         all.push((data.clone(), found));
     }
     all
+}
+
+/// Returns nothing for a path that does not exist and has never had data.
+async fn find_path(backend: &dyn Backend, path: &str) -> Option<Found> {
+    let look = async {
+        let mut found = backend.past_of(path).await;
+        match has_files(path.into()).await {
+            Some(has_files) => found.has_files = has_files,
+            None if found.loss.is_some() => {}
+            None => return None,
+        }
+        Some(found)
+    };
+    let unknown = Found {
+        has_files: true,
+        ..Found::default()
+    };
+    timeout(PATH_TIMEOUT, look).await.unwrap_or(Some(unknown))
+}
+
+/// Measures the volume too, unless the deadline has passed.
+async fn find_volume(backend: &dyn Backend, name: &str, deadline: Instant) -> Option<Found> {
+    let volume = backend.volume(name)?;
+    let mut found = Found {
+        is_storage: volume.driver != LOCAL_DRIVER
+            || volume.options.values().any(|it| !it.is_empty()),
+        ..Found::default()
+    };
+    if found.is_storage {
+        return Some(found);
+    }
+
+    if Instant::now() < deadline {
+        let measured = timeout_at(deadline, backend.volume_size(name)).await;
+        found.bytes = measured.ok().and_then(Result::ok);
+    }
+    found.has_files = has_files(volume.mountpoint).await?;
+    Some(found)
 }
 
 /// Returns false for an empty directory, and none if the path does not exist. A file counts as data, and

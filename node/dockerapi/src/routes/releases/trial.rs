@@ -219,7 +219,7 @@ impl Trial {
         };
         let mut specs: Vec<_> = wanted.values_mut().filter_map(|it| it.0.as_mut()).collect();
         let questions = kept::questions(view, &survey, specs.iter().map(|spec| &**spec));
-        let reports = data::ask(call, view, &call.name, questions).await;
+        let reports = data::ask(&*call.backend, view, &call.name, questions).await;
         (survey.answers, survey.earlier_paths) = (reports.answers, reports.earlier_paths);
         for (node, leftover) in &reports.leftovers {
             specs
