@@ -2,7 +2,7 @@
 //!
 //! Owns: the permits and the number of waiting requests.
 //! Invariants: permits are granted in order of arrival. The number of waiting requests exceeds
-//! the limit only by those that take the slot of an ending one.
+//! the limit only by those that take the slot of an ending one, and only until that has had time to end.
 //! Never: inspects a request.
 
 use std::sync::{
@@ -62,14 +62,23 @@ impl Queue {
             return Admission::Granted(permit);
         }
         let waiting = QueuePosition::new(self);
-        if waiting.position >= self.limit && !displace() {
+        let is_over_limit = waiting.position >= self.limit;
+        if is_over_limit && !displace() {
             return Admission::QueueFull;
         }
         waits();
         let make_room = async {
             loop {
                 tokio::time::sleep(DISPLACE_DELAY).await;
-                while displace() {}
+                let has_displaced = std::iter::repeat_with(&displace)
+                    .take_while(|it| *it)
+                    .count()
+                    > 0;
+                // The displaced request may have had no instance, or another request has taken it.
+                let lacks_room = self.waiting.load(Ordering::SeqCst) > self.limit;
+                if is_over_limit && lacks_room && !has_displaced {
+                    return Admission::QueueFull;
+                }
             }
         };
         tokio::select! {
@@ -77,7 +86,7 @@ impl Queue {
             permit = self.instances.clone().acquire_owned() => permit.map_or(Admission::Cancelled, Admission::Granted),
             () = cut.cancelled() => Admission::Cancelled,
             () = tokio::time::sleep_until(deadline) => Admission::TimedOut,
-            never = make_room => never,
+            refusal = make_room => refusal,
         }
     }
 }
@@ -164,5 +173,16 @@ mod tests {
             Admission::TimedOut
         ));
         drop(permit);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn refuses_a_request_whose_displacement_frees_no_instance() {
+        let (queue, cut) = (Queue::new(1, 0), CancellationToken::new());
+        let later = Instant::now() + Duration::from_secs(3_600);
+        let _running = queue.admit(later, &cut, || (), || false).await;
+
+        let has_victim = std::cell::Cell::new(true);
+        let second = queue.admit(later, &cut, || (), || has_victim.take()).await;
+        assert!(matches!(second, Admission::QueueFull), "{second:?}");
     }
 }
