@@ -54,8 +54,8 @@ pub struct Args {
     /// listen address]
     #[arg(long, value_name = "IP:PORT")]
     pub advertise_addr: Option<String>,
-    /// Serve /metrics for Prometheus, /healthz and /readyz on this TCP address: numbers without names,
-    /// for everyone who reaches it. Without an IP address it is on loopback (:9323)
+    /// Serve /metrics for Prometheus, /healthz and /readyz on this TCP address, for everyone who reaches
+    /// it; metrics name routes and services. Without an IP address it is on loopback (:9323)
     #[arg(long, value_name = "IP:PORT")]
     pub metrics_addr: Option<String>,
     /// Serve the dashboard, a web page with a live picture of the swarm, on this address: PORT for

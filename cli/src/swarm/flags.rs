@@ -137,7 +137,7 @@ pub const SPEC: &[Flag] = &[
         "dispatcher-heartbeat",
         "Dispatcher heartbeat period (ns|us|ms|s|m|h)",
     )
-    .default("5s"),
+    .default("1s"),
     Flag::uint(
         "max-snapshots",
         "Number of additional Raft snapshots to retain",
