@@ -6,7 +6,8 @@ use crate::constraint::Constraint;
 use crate::volumes::{self, node_name};
 use crate::{Store, kept, unrecorded_data};
 use std::borrow::Cow;
-use std::collections::BTreeSet;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 use wsw_api::feature::Feature;
 use wsw_api::id::NodeId;
 use wsw_api::local_data::{Content, LocalData, NameDigest};
@@ -55,6 +56,10 @@ pub(crate) struct Homes<'a> {
     constraints: Vec<Constraint>,
     /// Nodes with data that no slot has used last; none until a slot needs one.
     unused: Option<(Writer, Vec<(NodeId, Data)>)>,
+    /// The allowed nodes that have a row for a name.
+    by_name: OnceCell<BTreeMap<NameDigest, Vec<&'a Node>>>,
+    /// The allowed nodes that have not said yet what they have from the time before records.
+    unasked: OnceCell<Vec<&'a Node>>,
 }
 
 /// The service that has written some data, in the order in which their data counts.
@@ -82,6 +87,8 @@ impl<'a> Homes<'a> {
             service,
             constraints,
             unused: None,
+            by_name: OnceCell::new(),
+            unasked: OnceCell::new(),
         };
         let is_free = !homes.constraints.iter().any(Constraint::names_one_node);
         (is_free && !homes.written(1).is_empty()).then_some(homes)
@@ -95,25 +102,47 @@ impl<'a> Homes<'a> {
         self.constraints.iter().all(|it| it.matches(node))
     }
 
-    /// Returns the first of the `written` paths and volumes in which this kind of writer has left data on a node.
+    /// Returns the data of a row, if that is one of the `written` and this kind of writer has left files in it.
+    fn data_of(&self, row: &LocalData, written: &[(NameDigest, Data)], by: Writer) -> Option<Data> {
+        let (_, data) = written.iter().find(|(name, _)| *name == row.name)?;
+        let writer = match self.view.service(&row.service) {
+            Some(it) if it.id == self.service.id => Writer::Itself,
+            Some(_) => Writer::Other,
+            None => Writer::Removed,
+        };
+        let has_files = match row.content {
+            Content::Unwritten => false,
+            Content::Written => true,
+            Content::Missing => by == Writer::Itself,
+        };
+        (writer == by && has_files).then(|| data.clone())
+    }
+
+    /// Returns the first such data of a node.
     fn found_on(&self, node: &Node, written: &[(NameDigest, Data)], by: Writer) -> Option<Data> {
-        rows(self.view, node).find_map(|local| {
-            let writer = match self.view.service(&local.service) {
-                Some(it) if it.id == self.service.id => Writer::Itself,
-                Some(_) => Writer::Other,
-                None => Writer::Removed,
-            };
-            let counts = writer == by
-                && match local.content {
-                    Content::Unwritten => false,
-                    Content::Written => true,
-                    Content::Missing => by == Writer::Itself,
-                };
-            let own = written
-                .iter()
-                .find(|(name, _)| counts && *name == local.name);
-            own.map(|(_, data)| data.clone())
-        })
+        rows(self.view, node).find_map(|row| self.data_of(&row, written, by))
+    }
+
+    /// Returns the allowed nodes that have a row for any of this data.
+    fn candidates(&self, written: &[(NameDigest, Data)]) -> BTreeMap<NodeId, &'a Node> {
+        let by_name = self.by_name.get_or_init(|| {
+            let mut by_name = BTreeMap::<NameDigest, Vec<&Node>>::new();
+            for node in self.view.nodes().filter(|node| self.allows(node)) {
+                for row in rows(self.view, node) {
+                    by_name.entry(row.name).or_default().push(node);
+                }
+            }
+            by_name
+        });
+        let nodes = written.iter().filter_map(|(name, _)| by_name.get(name));
+        nodes.flatten().map(|node| (node.id, *node)).collect()
+    }
+
+    /// Returns the data that only this slot names, such as `/srv/db{{.Task.Slot}}`.
+    fn own_names(&self, slot: u32) -> Vec<(NameDigest, Data)> {
+        let (mut own, of_next) = (self.written(slot), self.written(slot.wrapping_add(1)));
+        own.retain(|data| !of_next.contains(data));
+        own
     }
 
     /// Returns the data that keeps a slot on a node where it has run.
@@ -157,11 +186,18 @@ impl<'a> Homes<'a> {
 
     /// Returns the reason why an upgraded swarm cannot tell yet where the data of a slot without a task is.
     fn unrecorded(&self, slot: u32) -> Option<String> {
-        // One of several replicas does not wait for a node that is away.
-        let counts =
-            |node: &&Node| self.allows(node) && (self.is_alone() || self.view.answers(&node.id));
-        self.written(slot).into_iter().find_map(|(_, data)| {
-            let node = unrecorded_data::awaited_nodes(self.view, &data).find(counts)?;
+        let unasked = self.unasked.get_or_init(|| {
+            let all = unrecorded_data::unasked_nodes(self.view);
+            all.filter(|node| self.allows(node)).collect()
+        });
+        let mut written = self.written(slot);
+        written
+            .retain(|(_, data)| !unasked.is_empty() && unrecorded_data::is_listed(self.view, data));
+
+        written.iter().find_map(|named @ (_, data)| {
+            // Replicas that write to one name do not wait for a node that is away.
+            let is_own = self.is_alone() || self.own_names(slot).contains(named);
+            let node = (unasked.iter()).find(|node| is_own || self.view.answers(&node.id))?;
             Some(format!(
                 "the swarm was upgraded, and {} has not said yet whether it has files in {data}; start that node or remove it, or choose a node with a constraint",
                 node_name(self.view, &node.id)
@@ -181,10 +217,10 @@ impl<'a> Homes<'a> {
         written: &[(NameDigest, Data)],
         is_for_one: bool,
     ) -> (Writer, Vec<(NodeId, Data)>) {
+        let candidates = self.candidates(written);
         let find = |by| {
-            let allowed = self.view.nodes().filter(|node| self.allows(node));
-            let found =
-                allowed.filter_map(|node| Some((node.id, self.found_on(node, written, by)?)));
+            let nodes = candidates.values();
+            let found = nodes.filter_map(|node| Some((node.id, self.found_on(node, written, by)?)));
             Some((by, Vec::from_iter(found))).filter(|(_, all)| !all.is_empty())
         };
         let writers = [Writer::Itself, Writer::Removed, Writer::Other];
@@ -193,11 +229,9 @@ impl<'a> Homes<'a> {
 
         // Files that a task has written under a record are newer than those from the time before records.
         let is_on_record = |(node, _): &(NodeId, Data)| {
-            let node = self.view.node(node);
-            let mut recorded = node.iter().flat_map(|it| &it.description.local_data);
-            recorded.any(|row| {
-                row.content != Content::Unwritten && written.iter().any(|it| it.0 == row.name)
-            })
+            let node = candidates.get(node).into_iter();
+            let mut recorded = node.flat_map(|node| &node.description.local_data);
+            recorded.any(|row| self.data_of(row, written, writer).is_some())
         };
         found.sort_by_cached_key(is_on_record);
         if is_for_one && found.last().is_some_and(is_on_record) {
@@ -216,10 +250,9 @@ impl<'a> Homes<'a> {
         (writer, found)
     }
 
-    /// Returns the node with the data that only this slot names, such as `/srv/db{{.Task.Slot}}`.
+    /// Returns the node with the data that only this slot names.
     fn of_own_names(&self, slot: u32) -> Result<Option<Home>, String> {
-        let (mut own, of_next) = (self.written(slot), self.written(slot.wrapping_add(1)));
-        own.retain(|data| !of_next.contains(data));
+        let own = self.own_names(slot);
         match (!own.is_empty()).then(|| self.holders(&own, true)) {
             Some((Writer::Itself | Writer::Removed, holders)) => self.only(holders),
             Some((Writer::Other, _)) | None => Ok(None),
@@ -228,11 +261,16 @@ impl<'a> Homes<'a> {
 
     /// Returns the only holder of some data. An error asks for a choice between several.
     fn only(&self, mut holders: Vec<(NodeId, Data)>) -> Result<Option<Home>, String> {
+        // A constraint applies to all replicas.
+        let choice = match self.is_alone() {
+            true => "choose one",
+            false => "copy the current files of all replicas to one node, and choose that",
+        };
         match (holders.pop(), holders.last()) {
             (None, _) => Ok(None),
             (Some((node, data)), None) => Ok(Some(Home::Required(node, data))),
             (Some((one, data)), Some((other, _))) => Err(format!(
-                "{data} has files on {} and on {}; choose one with the constraint node.hostname==NODE",
+                "{data} has files on {} and on {}; {choice} with the constraint node.hostname==NODE",
                 node_name(self.view, other),
                 node_name(self.view, &one)
             )),
@@ -314,8 +352,17 @@ pub(crate) fn of_followers(
     service: &Service,
     slot: u32,
 ) -> Result<Option<(NodeId, Data)>, String> {
+    let home = |follower: &Service| match required(view, follower, slot) {
+        // A follower without tasks does not hold its partner back.
+        Err(_) if view.replicas(follower) == 0 => None,
+        Err(why) => Some(Err(format!(
+            "service {} joins it, and {why}",
+            follower.name()
+        ))),
+        Ok(home) => home.map(Ok),
+    };
     let mut followers = view.followers(service.name());
-    (followers.find_map(|follower| required(view, follower, slot).transpose())).transpose()
+    followers.find_map(home).transpose()
 }
 
 /// Returns the data that keeps any slot of a service on this node.

@@ -4,14 +4,13 @@
 //! node has reported its copies or is removed, unless a person chooses the volume's home.
 
 use crate::store::places::FOUND_PATHS;
-use crate::{Store, backup_keys, backups, volumes};
+use crate::{Store, backup_keys, backups, feature_level, unrecorded_data, volumes};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use wsw_api::entry::{Change, MAX_ROWS};
 use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, TaskId};
 use wsw_api::labels::{BACKUP, BACKUP_TO, COPY_ALLOW};
-use wsw_api::local_data::UnrecordedData;
 use wsw_api::object::{Cluster, Node, NodeState, NodeStatus};
 use wsw_api::outside;
 use wsw_api::payload::{Payload, PayloadData, PayloadKind};
@@ -102,7 +101,7 @@ impl Recovery {
     /// Returns the changes that follow [`first_changes`]. No volume starts empty: each is lost until it is
     /// restored, or its node returns with it.
     pub fn changes(&self, store: &Store, manager: NodeId) -> Vec<Change> {
-        let mut changes = self.settings(store);
+        let mut changes = self.settings(store, manager);
         for node in store.nodes().filter(|it| !self.survivors.contains(&it.id)) {
             if node.id == manager {
                 let mut own = Node::clone(node);
@@ -151,16 +150,16 @@ impl Recovery {
     }
 
     /// Makes the repository that was read the swarm's own.
-    fn settings(&self, store: &Store) -> Vec<Change> {
+    fn settings(&self, store: &Store, manager: NodeId) -> Vec<Change> {
         let (Some(cluster), Some(old)) = (store.cluster(), store.swarm_backups()) else {
             return Vec::new();
         };
         let mut cluster = Cluster::clone(cluster);
         cluster.backup_keys.postponed = backup_keys::postponed_at(store, Some(&self.from));
         if self.survivors.is_empty() {
-            // No node is left to ask for the data of version 0.4.0, so the level rises without that migration.
-            cluster.unrecorded_data = UnrecordedData::default();
-            cluster.feature_level = cluster.feature_level.max(Feature::UnnamedData.level());
+            // The backup may be one of version 0.4.0, whose list of data begins with the next level.
+            feature_level::raise_to(store, &mut cluster, Feature::UnnamedData.level());
+            unrecorded_data::give_up_others(&mut cluster.unrecorded_data, manager);
         }
         let labels = &mut cluster.spec.annotations.labels;
         labels.insert(BACKUP_TO.into(), self.from.clone());

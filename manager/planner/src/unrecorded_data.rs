@@ -18,12 +18,19 @@ use wsw_api::task::Task;
 use wsw_api::volume::data::{Data, Found};
 
 /// Slots of a service whose own paths and volumes are listed, even if it has fewer replicas now.
-const SEARCHED_SLOTS: u32 = 16;
+const SEARCHED_SLOTS: u32 = 64;
 /// Nodes without a task of a service that are stored as holders of one of its paths. A path that more nodes have
 /// is one that every machine has.
 const STORED_HOLDERS: usize = 100;
-/// Rows of all inventories, which share one entry of the log. No further node is asked then, so its data is awaited.
+/// Rows of the list, and of all inventories, which share one entry of the log. A node whose answer has no room
+/// stays awaited.
 const MAX_INVENTORY_ROWS: usize = 10_000;
+
+/// Stands for the answer of a node that a restore does not wait for.
+const GIVEN_UP: Inventory = Inventory {
+    level: 0,
+    rows: Vec::new(),
+};
 
 fn keeps_records(node: &Node) -> bool {
     announced(&node.description) >= Feature::UnnamedData.level()
@@ -32,8 +39,7 @@ fn keeps_records(node: &Node) -> bool {
 /// Returns the local data that a slot writes to, each with the row of a node that has files in it.
 fn written(view: &Store, service: &Service, slot: u32) -> Vec<(Data, LocalData)> {
     let spec = &service.spec;
-    // A release has asked the nodes before it has pinned a service.
-    if !kept::has_lasting_slots(spec) || kept::pinned(spec).is_some() {
+    if !kept::has_lasting_slots(spec) {
         return Vec::new();
     }
 
@@ -68,8 +74,13 @@ fn written_by_all(view: &Store, service: &Service) -> BTreeSet<(Data, LocalData)
 
 /// Lists the local data and the nodes of a swarm that is being upgraded; nothing if no service has local data.
 pub(crate) fn list(view: &Store) -> UnrecordedData {
+    // Stopped services come first, since a node records the paths of the tasks that it adopts.
+    let mut services = Vec::from_iter(view.services());
+    services.sort_by_key(|service| view.replicas(service));
+    let written = services.iter().flat_map(|it| written_by_all(view, it));
+
     let mut listed = UnrecordedData::default();
-    for (data, row) in view.services().flat_map(|it| written_by_all(view, it)) {
+    for (data, row) in written.take(MAX_INVENTORY_ROWS) {
         let rows = match data {
             Data::Path(path) => listed.paths.entry(path),
             Data::Volume(name) | Data::Storage(name) => listed.volumes.entry(name),
@@ -81,6 +92,13 @@ pub(crate) fn list(view: &Store) -> UnrecordedData {
         listed.nodes = view.nodes().map(|node| (node.id, None)).collect();
     }
     listed
+}
+
+/// Stops waiting for all nodes but the restored manager, and forgets their data. They are asked if they return.
+pub(crate) fn give_up_others(listed: &mut UnrecordedData, manager: NodeId) {
+    for (_, last) in listed.nodes.iter_mut().filter(|(id, _)| **id != manager) {
+        *last = Some(GIVEN_UP);
+    }
 }
 
 fn listed(view: &Store) -> Option<&UnrecordedData> {
@@ -95,20 +113,25 @@ fn stored_rows<'a>(view: &'a Store, node: &Node) -> &'a [LocalData] {
     inventory(view, node).map_or(&[], |inventory| &inventory.rows)
 }
 
-/// True if the node has yet to answer, for the first time or after its upgrade.
+/// True if the node has yet to answer: for the first time, after its upgrade, or after a restore has given it up.
 fn owes_answer(view: &Store, node: &Node) -> bool {
     match listed(view).and_then(|listed| listed.nodes.get(&node.id)) {
         None => false,
         Some(None) => true,
-        Some(Some(last)) => last.level < Feature::UnnamedData.level() && keeps_records(node),
+        Some(Some(last)) => {
+            last.level < announced(&node.description).min(Feature::UnnamedData.level())
+        }
     }
 }
 
 /// Returns the rows for all that the last tasks of slots could write to, on a node whose records do not cover them.
 fn presumed_rows(view: &Store, node: &Node) -> BTreeSet<LocalData> {
-    // A node that is away and not listed is one that a restore has given up.
-    let counts = || inventory(view, node).is_some() || view.answers(&node.id);
-    let is_unrecorded = owes_answer(view, node) || (!keeps_records(node) && counts());
+    let is_given_up = || {
+        let entry = listed(view).and_then(|listed| listed.nodes.get(&node.id));
+        let is_expected = entry.is_some_and(|last| *last != Some(GIVEN_UP));
+        !is_expected && !view.answers(&node.id)
+    };
+    let is_unrecorded = (!keeps_records(node) || owes_answer(view, node)) && !is_given_up();
     if !is_unrecorded {
         return BTreeSet::new();
     }
@@ -117,7 +140,9 @@ fn presumed_rows(view: &Store, node: &Node) -> BTreeSet<LocalData> {
         let service = view.service(&task.service)?;
         let rows = Some(written(view, service, task.slot)).filter(|rows| !rows.is_empty())?;
         let slot = Vec::from_iter(view.tasks_of_slot(&task.service, task.slot));
-        (task.status.state.is_live() || volumes::last_user(&slot) == Some(task.id)).then_some(rows)
+        let last = volumes::last_user(&slot).and_then(|id| view.task(&id));
+        let is_current = task.status.state.is_live() || last.is_some_and(|it| it.node == task.node);
+        is_current.then_some(rows)
     };
     let tasks = view.tasks_on_node(&node.id);
     let rows = tasks
@@ -133,14 +158,18 @@ pub(crate) fn rows(view: &Store, node: &Node) -> BTreeSet<LocalData> {
     rows
 }
 
-/// Returns the nodes that may have this data without the swarm knowing of it.
-pub(crate) fn awaited_nodes<'a>(view: &'a Store, data: &Data) -> impl Iterator<Item = &'a Node> {
-    let listed = listed(view).filter(|listed| match data {
+/// True for data that any of the [`unasked_nodes`] may have.
+pub(crate) fn is_listed(view: &Store, data: &Data) -> bool {
+    listed(view).is_some_and(|listed| match data {
         Data::Path(path) => listed.paths.contains_key(path),
         Data::Volume(name) | Data::Storage(name) => listed.volumes.contains_key(name),
-    });
-    let unasked = listed.into_iter().flat_map(|listed| &listed.nodes);
-    let unasked = unasked.filter(|(_, inventory)| inventory.is_none());
+    })
+}
+
+/// Returns the listed nodes that have never answered.
+pub(crate) fn unasked_nodes(view: &Store) -> impl Iterator<Item = &Node> {
+    let nodes = listed(view).into_iter().flat_map(|listed| &listed.nodes);
+    let unasked = nodes.filter(|(_, inventory)| inventory.is_none());
     unasked.filter_map(|(id, _)| Some(&**view.node(id)?))
 }
 
@@ -148,6 +177,7 @@ pub(crate) fn awaited_nodes<'a>(view: &'a Store, data: &Data) -> impl Iterator<I
 pub type Answers = BTreeMap<NodeId, BTreeMap<Data, Found>>;
 
 /// The leader's question to the nodes whose inventory is missing or outdated, and that can answer now.
+#[derive(PartialEq, Eq)]
 pub struct Question {
     /// Each with its feature level, and with the rows that the swarm has for it so far.
     nodes: BTreeMap<NodeId, Inventory>,
@@ -166,7 +196,7 @@ impl Question {
             (is_outdated && view.answers(&node.id)).then_some((node.id, Inventory { level, rows }))
         });
         let nodes = BTreeMap::from_iter(outdated);
-        if nodes.is_empty() || row_count(listed) >= MAX_INVENTORY_ROWS {
+        if nodes.is_empty() {
             return None;
         }
 
@@ -216,11 +246,6 @@ impl Question {
     }
 }
 
-fn row_count(listed: &UnrecordedData) -> usize {
-    let inventories = listed.nodes.values().flatten();
-    inventories.map(|inventory| inventory.rows.len()).sum()
-}
-
 /// Stores the inventories of nodes, and forgets the nodes that were removed.
 pub(crate) fn record(view: &Store, listed: &mut UnrecordedData, answers: &[(NodeId, Inventory)]) {
     listed.nodes.retain(|id, _| view.node(id).is_some());
@@ -231,9 +256,10 @@ pub(crate) fn record(view: &Store, listed: &mut UnrecordedData, answers: &[(Node
         }
     }
 
-    let mut count = row_count(listed);
+    let inventories = listed.nodes.values().flatten();
+    let mut count: usize = inventories.map(|inventory| inventory.rows.len()).sum();
     for (id, answer) in answers {
-        let Some(node) = view.node(id).filter(|_| count < MAX_INVENTORY_ROWS) else {
+        let Some(node) = view.node(id) else {
             continue;
         };
         let (mut inventory, presumed) = (answer.clone(), presumed_rows(view, node));
@@ -244,7 +270,11 @@ pub(crate) fn record(view: &Store, listed: &mut UnrecordedData, answers: &[(Node
             }
             known.contains(id) || presumed.contains(row)
         });
-        count += inventory.rows.len();
-        listed.nodes.insert(*id, Some(inventory));
+
+        let next = (count + inventory.rows.len()).saturating_sub(stored_rows(view, node).len());
+        if next <= MAX_INVENTORY_ROWS {
+            count = next;
+            listed.nodes.insert(*id, Some(inventory));
+        }
     }
 }

@@ -12,6 +12,9 @@ use wsw_planner::unrecorded_data::Question;
 /// Interval of checks for nodes that have yet to answer.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Pause before a question is repeated that has changed nothing.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+
 /// Collects the answers whenever this manager leads. Runs until it is dropped.
 pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
     let mut applied = manager.applied();
@@ -20,7 +23,12 @@ pub(super) async fn keep(node: Weak<Node>, manager: Manager) {
         applied.mark_unchanged();
         let question = Question::due(&manager.store());
         match question {
-            Some(question) if manager.leads() => Box::pin(ask(&node, &manager, &question)).await,
+            Some(question) if manager.leads() => {
+                Box::pin(ask(&node, &manager, &question)).await;
+                if Question::due(&manager.store()) == Some(question) {
+                    tokio::time::sleep(RETRY_PAUSE).await;
+                }
+            }
             None if applied.changed().await.is_err() => return,
             _ => {}
         }

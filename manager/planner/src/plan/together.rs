@@ -36,14 +36,15 @@ pub(super) fn bound_node(
         claimed => claimed,
     };
     let is_follower = joins::partner(&service.spec.task).is_some();
+    if home.is_some() && !is_follower {
+        return Ok(home);
+    }
     match (home, by_joins(view, service, slot)?) {
-        (Some((home, volume)), Some((node, partner))) if is_follower && home != node => {
-            Err(format!(
-                "{volume} is on {}, but {partner}, which it joins, is on {}",
-                node_name(view, &home),
-                node_name(view, &node)
-            ))
-        }
+        (Some((home, volume)), Some((node, partner))) if home != node => Err(format!(
+            "{volume} is on {}, but {partner}, which it joins, is on {}",
+            node_name(view, &home),
+            node_name(view, &node)
+        )),
         (home, other) => Ok(home.or(other)),
     }
 }

@@ -4,7 +4,7 @@ use super::claim_tests::{set_availability, wanted};
 use super::unnamed_data_tests::{PATH, describe, with_path};
 use crate::feature_level::raise_to;
 use crate::fixture::{World, node_id, spec};
-use crate::unrecorded_data::Question;
+use crate::unrecorded_data::{Question, give_up_others};
 use std::sync::Arc;
 use wsw_api::control::Write;
 use wsw_api::entry::Change;
@@ -185,4 +185,41 @@ fn a_service_that_is_created_again_waits_for_the_answers_too() {
 
     answer(&mut world, &[3], false);
     assert_eq!(wanted(&world, again), "1 n3 running running");
+}
+
+#[test]
+fn the_record_of_another_service_chooses_no_node() {
+    let (mut world, id) = upgraded(stopped());
+    let other = world.create(spec("other", 0));
+    answer(&mut world, &[2, 3], false);
+    describe(&mut world, 2, other, Content::Written);
+    assert!(scale(&mut world, id, 1).contains("has files on n2 and on n3"));
+}
+
+#[test]
+fn a_replica_with_a_path_of_its_own_waits_for_a_node_that_is_away() {
+    let mut spec = stopped();
+    spec.task.container.mounts[0].source = "/srv/db{{.Task.Slot}}".into();
+    let (mut world, id) = upgraded(spec);
+    (1..=3).for_each(|node| world.node_status(node, NodeState::Down));
+
+    let tasks = scale(&mut world, id, 2);
+    assert!(tasks.contains("has files in path /srv/db2"), "{tasks}");
+}
+
+#[test]
+fn a_node_that_a_restore_has_given_up_holds_no_task_and_is_asked_when_it_returns() {
+    let (mut world, id) = upgraded(with_path("db"));
+    set_version(&mut world, 1, RELEASED);
+    let mut cluster = Box::new(Cluster::clone(world.store.cluster().unwrap()));
+    give_up_others(&mut cluster.unrecorded_data, node_id(2));
+    world.apply(vec![Change::PutCluster(cluster)]);
+    world.node_status(1, NodeState::Down);
+    world.node_status(3, NodeState::Down);
+    answer(&mut world, &[], false);
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+
+    world.node_status(3, NodeState::Ready);
+    let (_, asked) = Question::due(&world.store).unwrap().parts();
+    assert_eq!(Vec::from_iter(asked), [node_id(3)]);
 }

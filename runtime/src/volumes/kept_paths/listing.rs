@@ -247,7 +247,12 @@ impl Listing {
         self.of_origin(Origin::Task).any(|it| is_data(it.0))
     }
 
-    /// The same for the files that were there before any task.
+    /// True if the path has more entries than were scanned, among which may be any data.
+    pub fn is_cut(&self) -> bool {
+        self.is_cut
+    }
+
+    /// True if the files that were there before any task are more than logs, locks and process IDs.
     pub fn has_found_data(&self) -> bool {
         self.of_origin(Origin::Found).any(|it| is_data(it.0))
     }

@@ -90,7 +90,8 @@ pub(crate) fn is_written(container: &ContainerSpec, labels: &Labels, path: &Path
 /// True for a path that other nodes can have too, or whose files are no data. Blocking.
 pub(crate) fn ties_no_task(path: &Path) -> bool {
     let tree = Tree::at(path);
-    tree.is_shared() || !Listing::default().next(&tree, false).has_found_data()
+    let may_have_data = |listing: Listing| listing.has_found_data() || listing.is_cut();
+    tree.is_shared() || !may_have_data(Listing::default().next(&tree, false))
 }
 
 /// Returns what tells each path from another one in its place.

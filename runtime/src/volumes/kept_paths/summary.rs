@@ -9,7 +9,9 @@ use wsw_api::local_data::{Content, LocalData, NameDigest};
 /// Returns nothing for a path whose service can run anywhere.
 fn summary(record: &Kept) -> Option<LocalData> {
     let listing = &record.listing;
-    let has_data = listing.has_data() || (record.has_unknown_past && listing.has_found_data());
+    let has_data = listing.has_data()
+        || listing.is_cut()
+        || (record.has_unknown_past && listing.has_found_data());
     let content = match has_data {
         _ if record.is_shared || record.is_of_earlier_boot() => return None,
         false if record.is_open => Content::Unwritten,
