@@ -14,7 +14,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, ServiceId, TaskId, VolumeId};
 use wsw_api::object::Service;
 use wsw_api::spec::ServiceSpec;
-use wsw_api::task::Task;
+use wsw_api::task::{DesiredState, Task};
 use wsw_api::volume::{
     AnonymousVolume, ClaimState, MAX_CLAIMS, SlotOfVolume, VolumeClaim, settings,
 };
@@ -66,6 +66,10 @@ pub(crate) fn origin(view: &Store, task: &Task) -> Option<TaskId> {
     (inherited.map(|it| it.origin)).or_else(|| is_first().then_some(task.id))
 }
 
+fn has_origin(claim: &VolumeClaim, origin: TaskId) -> bool {
+    (claim.anonymous.as_ref()).is_some_and(|it| it.origin == origin)
+}
+
 fn with_slot(claim: &VolumeClaim, slot: Option<SlotOfVolume>) -> Change {
     Change::PutVolumeClaim(Arc::new(VolumeClaim {
         anonymous: slot.map(Box::new),
@@ -94,27 +98,40 @@ fn may_have(view: &Store, task: &Task, named: TaskId) -> bool {
             || is_claimed_elsewhere())
 }
 
-/// Returns the changes that claim a reported volume; none if the task is on another node, or has a successor.
+/// Returns the changes that claim a reported volume; none if the task is on another node.
+///
+/// A node that was away, or had version 0.4.0, reports late. A successor that has not been told to start then gives
+/// way to one that gets the volume. If one has started, the volume is kept like that of a removed service.
 pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<Vec<Change>> {
     let task = view.task(&row.task).filter(|it| it.node == Some(node))?;
+    let is_wanted = origin(view, task).is_some() && may_have(view, task, row.origin);
+    let id = id_of(&row.name).filter(|_| is_wanted)?;
+
     let is_global = view.service(&task.service)?.spec.mode.is_global();
     let is_successor = |other: &&Arc<Task>| {
         other.meta.created_at > task.meta.created_at
             && other.is_placed()
             && (!is_global || other.node == task.node)
     };
-    let mut slot = view.tasks_of_slot(&task.service, task.slot);
-    let is_wanted = origin(view, task).is_some()
-        && may_have(view, task, row.origin)
-        && !slot.any(|it| is_successor(&it));
-    let id = id_of(&row.name).filter(|_| is_wanted)?;
+    let slot = view.tasks_of_slot(&task.service, task.slot);
+    let successors = Vec::from_iter(slot.filter(is_successor));
+    let has_started = |it: &&Arc<Task>| {
+        it.desired == DesiredState::Running
+            || it.running_at.is_some()
+            || it.status.exit_code.is_some()
+    };
+    // A successor has the volumes of the origin that the slot had when it was placed.
+    let is_inherited = of_task(view, task).any(|it| has_origin(it, row.origin));
+    let is_superseded = !is_inherited && successors.iter().any(has_started);
 
     let state = match is_global {
         true => ClaimState::PerNode,
         false => ClaimState::Unconfirmed,
     };
     let claim = match view.volume_claim(&row.name) {
-        Some(known) if known.node == node && known.anonymous.is_none() => VolumeClaim::clone(known),
+        Some(known) if known.node == node && known.anonymous.is_none() && !is_superseded => {
+            VolumeClaim::clone(known)
+        }
         None if view.volume_claims().len() < MAX_CLAIMS => {
             VolumeClaim::new(row.name, id, node, state)
         }
@@ -126,13 +143,27 @@ pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<
         origin: row.origin,
         is_orphan: false,
     };
+    if is_superseded {
+        let orphan = SlotOfVolume {
+            service: ServiceId::default(),
+            is_orphan: true,
+            ..own
+        };
+        return Some(vec![with_slot(&claim, Some(orphan))]);
+    }
     let new = with_slot(&claim, Some(own));
 
+    let waiting = successors
+        .iter()
+        .filter(|it| it.is_runnable() && !is_inherited);
+    let tasks = Vec::from_iter(waiting.map(|it| it.id));
+    let desired = DesiredState::Shutdown;
+    let stop = (!tasks.is_empty()).then_some(Change::SetDesired { desired, tasks });
+
     // Volumes of an earlier origin have older data. They keep their claims, and leave the slot.
-    let is_earlier =
-        |it: &&Arc<VolumeClaim>| (it.anonymous.as_ref()).is_some_and(|it| it.origin != own.origin);
-    let earlier = of_task(view, task).filter(is_earlier);
-    Some(earlier.map(|it| with_slot(it, None)).chain([new]).collect())
+    let earlier = of_task(view, task).filter(|it| !has_origin(it, own.origin));
+    let earlier = earlier.map(|it| with_slot(it, None));
+    Some(earlier.chain([new]).chain(stop).collect())
 }
 
 /// Returns what has to change in the claims of a service, which may be removed.

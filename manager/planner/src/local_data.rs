@@ -75,6 +75,7 @@ impl<'a> Homes<'a> {
     pub(crate) fn of(view: &'a Store, service: &'a Service) -> Option<Self> {
         let spec = &service.spec;
         let may_be_tied = !spec.task.container.mounts.is_empty()
+            && !spec.task.container.is_one_off()
             && kept::has_lasting_slots(spec)
             && view.knows(Feature::UnnamedData)
             && view.claims_volumes();
@@ -180,7 +181,7 @@ impl<'a> Homes<'a> {
         let node = node_name(self.view, &nodes.find(|it| self.allows(it))?.id);
         let (_, data) = self.written(slot).pop()?;
         Some(format!(
-            "the swarm was restored, and {node} has not said yet whether it has files in {data}; start that node or remove it, or choose a node with a constraint"
+            "the swarm was restored, and {node} has not said yet whether it has files in {data}; start and confirm that node or remove it, or choose a node with a constraint"
         ))
     }
 
@@ -310,26 +311,38 @@ impl<'a> Homes<'a> {
 
         let (writer, mut unused) = self.unused.take().unwrap_or_else(|| self.find_unused(slot));
         // Copies of a service are removed after each run, and the next one may do without their files.
-        let spec = &self.service.spec;
-        let is_passing = spec.mode.is_job() || spec.task.container.is_one_off();
-        let is_heir = writer == Writer::Removed && !is_passing;
+        let is_heir = writer == Writer::Removed && !self.service.spec.mode.is_job();
         let must_wait = is_alone && (writer == Writer::Itself || is_heir);
-        // A command of `service run` needs the files of its original, and those of any replica will do.
-        if writer == Writer::Other && spec.task.container.is_one_off() {
-            let takes_tasks = |node: &NodeId| {
-                let availability = self.view.node(node).map(|it| it.spec.availability);
-                self.view.answers(node) && availability == Some(Availability::Active)
-            };
-            let best = unused.into_iter().max_by_key(|(node, _)| takes_tasks(node));
-            return Ok(best.map(|(node, data)| Home::Required(node, data)));
-        }
-
         if must_wait {
             return self.only(unused);
         }
         let home = unused.pop().map(|(node, _)| Home::Preferred(node));
         self.unused = (!is_alone).then_some((writer, unused));
         Ok(home)
+    }
+
+    /// Returns the node on which a command of `service run` finds the files of a replica, and these files.
+    pub(crate) fn of_command(&mut self) -> Result<Option<(NodeId, Data)>, String> {
+        let takes_tasks = |view: &Store, node: &NodeId| {
+            let availability = view.node(node).map(|it| it.spec.availability);
+            view.answers(node) && availability == Some(Availability::Active)
+        };
+        let has_own_data = self.is_alone() || !self.own_names(1).is_empty();
+        match self.of_slot(1)?.filter(|_| has_own_data) {
+            Some(Home::Required(node, data) | Home::Undecided(node, data, _)) => {
+                return Ok(Some((node, data)));
+            }
+            // The next task finds what the command writes first.
+            Some(Home::Preferred(node)) if takes_tasks(self.view, &node) => {
+                return Ok(self.written(1).pop().map(|(_, data)| (node, data)));
+            }
+            _ => {}
+        }
+
+        // The files of any replica will do.
+        let (writer, holders) = self.holders(&self.written(1), true);
+        let own = holders.into_iter().filter(|_| writer != Writer::Other);
+        Ok(own.max_by_key(|(node, _)| takes_tasks(self.view, node)))
     }
 }
 

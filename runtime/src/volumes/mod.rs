@@ -158,7 +158,8 @@ impl Volumes {
                 .volumes
                 .insert(name, meta.unwrap_or_else(Meta::damaged));
         }
-        Ok(Self {
+        let names = Vec::from_iter(state.volumes.keys().cloned());
+        let this = Self {
             kept: kept_paths::KeptPaths::new(directory.parent().unwrap_or(&directory)),
             directory: Arc::new(directory),
             state: Arc::new(Mutex::new(state)),
@@ -174,7 +175,9 @@ impl Volumes {
                 disk_queue: Mutex::new(()),
             }),
             watch: Arc::default(),
-        })
+        };
+        this.note_left_files(names);
+        Ok(this)
     }
 
     pub(crate) fn directory(&self) -> &Path {
@@ -304,6 +307,7 @@ impl Volumes {
             }
             gone
         };
+        self.note_left_files([name.to_owned()]);
         // The volume's name is already gone. If the deletion fails, the next start repeats it.
         wsw_archive::remove_tree(&gone)
             .map_err(|e| Error::io(format_args!("remove volume {name}"), &e))

@@ -204,7 +204,10 @@ impl Volumes {
     /// Releases the volumes of a removed container, as soon as it has exited. With `with_own`,
     /// those created for it alone are removed.
     pub(crate) fn forget(&self, task: TaskId, with_own: bool) -> Result<()> {
+        let used = Vec::from_iter(self.lock().users.volumes_of(task).cloned());
+        self.note_left_files(used);
         self.kept.set_volumes(task, Vec::new());
+
         let own = {
             let mut state = self.lock();
             let mut names = state.users.remove(task, with_own);

@@ -16,6 +16,7 @@ for_each_kind!(
     global_service_keeps_its_anonymous_volume,
     path_with_data_keeps_its_service_on_a_node,
     replica_stays_with_the_volume_of_its_node,
+    replicas_and_commands_find_their_volume_after_a_time_without_tasks,
     restored_swarm_waits_for_a_node_that_may_have_a_newer_copy,
     service_that_is_stopped_during_the_upgrade_finds_its_data,
 );
@@ -255,7 +256,10 @@ fn command_waits_for_the_node_with_the_data_of_its_service(kind: Kind) {
         let run = scope.spawn(|| manager.wsw(&command(kind)));
         let list = || manager.line("service ls -q --filter name=db-run").ok();
         let copy = until_value("the command's service", list, |it| !it.is_empty());
-        manager.wait_reason(copy.trim(), "to run without its files");
+        manager.wait_reason(
+            copy.trim(),
+            &format!("path {} is on", disk.path().display()),
+        );
         assert_eq!(starts(), "x");
 
         cluster.set_availability(home, "active");
@@ -318,4 +322,29 @@ fn service_that_is_stopped_during_the_upgrade_finds_its_data(kind: Kind) {
     let choose = "service update -d --constraint-add=node.role==worker site";
     cluster.manager.line(choose).ok();
     until_value("the next start", starts, |it| it == "xx");
+}
+
+fn replicas_and_commands_find_their_volume_after_a_time_without_tasks(kind: Kind) {
+    let (mut cluster, workload) = (Cluster::of(1), Workload::from(kind));
+    workload.load(cluster.nodes());
+    cluster.set_availability(&cluster.manager, "pause");
+    workload.create(&cluster.manager, "db", "source=data", &["--replicas=2"]);
+    cluster.workers[0].wait_starts("data", 2);
+    cluster.manager.line("service scale -d db=0").ok();
+    let containers = || cluster.workers[0].line("ps -aq").ok();
+    until_value("no task", containers, String::is_empty);
+
+    let worker = cluster.workers[0].id();
+    cluster.workers[0].kill();
+    cluster.wait_state(&worker, "down");
+    cluster.workers[0].restart();
+    cluster.wait_state(&worker, "ready");
+    cluster.set_availability(&cluster.manager, "active");
+    cluster.manager.wsw(&command(kind)).ok();
+    cluster.workers[0].wait_starts("data", 3);
+
+    cluster.set_availability(&cluster.workers[0], "drain");
+    cluster.manager.line("service scale -d db=1").ok();
+    cluster.manager.wait_reason("db", "volume data is on");
+    assert_eq!(volumes(&cluster.manager), "");
 }

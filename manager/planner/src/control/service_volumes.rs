@@ -224,7 +224,7 @@ fn check_standbys(view: &Store, spec: &ServiceSpec) -> Result<()> {
         Some(_) => Ok(()),
         None if StandbySettings::read(&own).is_some() => Err(labels::refused(
             STANDBY,
-            "the service has no volume with a home in the swarm; a bind mount has none, nor does a volume of which each node has its own",
+            "the service has no volume with a home in the swarm; a bind mount has none, nor does a volume of which each node has its own, and an anonymous volume needs to be mounted by its name",
         )),
         None => StandbySettings::check(&own),
     }

@@ -262,7 +262,7 @@ impl<'t> Batch<'t> {
         addresses: &mut Addresses<'_>,
         claims: &mut Claims<'_>,
     ) -> bool {
-        let (view, mounted) = (self.view, work.mounted);
+        let (view, service, mounted) = (self.view, work.service, work.mounted);
         let joined = Some(work.service).filter(|_| work.is_joined);
         let is_idle = work.waiting.is_empty() && work.creates.is_empty();
         let mut homes = if is_idle {
@@ -276,7 +276,11 @@ impl<'t> Batch<'t> {
             if let Some(node) = node {
                 return Some(self.fit(node, table, addresses));
             }
-            let placed = match bound_node(view, (mounted, joined), slot, claims) {
+            let bound = bound_node(view, (mounted, joined), slot, claims).and_then(|bound| {
+                let of_original = super::one_off::home(view, service)?;
+                Ok(bound.or(of_original.map(|(node, data)| (node, data.to_string()))))
+            });
+            let placed = match bound {
                 Err(why) => Err(why.into()),
                 Ok(Some((node, what))) => self.fit(node, table, addresses).map_err(|why| {
                     format!("{what} is on {}: {why}", volumes::node_name(view, &node)).into()

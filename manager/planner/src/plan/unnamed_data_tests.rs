@@ -163,13 +163,17 @@ fn only_the_newest_task_of_a_slot_claims_and_only_its_own_volumes() {
     world.now = world.now.after(1);
     replace_tasks(&mut world, id);
     world.settle();
-    assert!(!announce(&mut world, &old, first, 'b'));
 
     // It has started without the earlier volume, as on a node of the last release.
     let new = runnable(&world, id).remove(0);
     assert!(announce(&mut world, &new, new.id, 'b'));
-    assert_eq!(anonymous::origin(&world.store, &new), Some(new.id));
     assert_eq!(is_orphan(&world), None);
+
+    // What the old task's node reports now is kept, but not for the slot.
+    assert!(announce(&mut world, &old, first, 'c'));
+    let late = world.store.volume_claim(&name('c')).unwrap();
+    assert!(late.anonymous.as_ref().unwrap().is_orphan);
+    assert_eq!(anonymous::origin(&world.store, &new), Some(new.id));
 }
 
 #[test]
@@ -444,4 +448,38 @@ fn each_slot_returns_to_the_node_of_its_own_path() {
     });
     let nodes = Vec::from_iter(runnable(&world, service).iter().map(|task| task.node));
     assert_eq!(nodes, [Some(node_id(3)); 2]);
+}
+
+#[test]
+fn a_late_report_replaces_the_successor_that_has_not_started() {
+    let mut world = World::latest(2);
+    let id = world.create(spec("db", 1));
+    world.settle();
+    let first = runnable(&world, id).remove(0);
+    world.now = world.now.after(1);
+    replace_tasks(&mut world, id);
+    let early = runnable(&world, id).remove(0);
+
+    assert!(announce(&mut world, &first, first.id, 'a'));
+    report(&mut world, &name('a'), PRESENT);
+    world.settle();
+    let next = runnable(&world, id).remove(0);
+    assert_ne!(next.id, early.id);
+    assert_eq!(wanted(&world, id), "1 n1 running running");
+    assert_eq!(anonymous::origin(&world.store, &next), Some(first.id));
+}
+
+#[test]
+fn a_command_runs_where_its_service_has_the_data_even_if_it_claims_nothing() {
+    let (mut world, id) = on_path(Content::Written);
+    world.update(id, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 0 };
+    });
+    world.settle();
+
+    let mut copy = with_path("db-run");
+    (copy.task.container.labels).insert(ONE_OFF.into(), "db".into());
+    copy.annotations.labels.insert(SCOPE.into(), "node".into());
+    let command = world.create(copy);
+    assert_eq!(runnable(&world, command)[0].node, Some(node_id(2)));
 }

@@ -34,7 +34,7 @@ use tree::{Tree, identity};
 use writes::Writes;
 use wsw_api::access::stack_of;
 use wsw_api::labels::Labels;
-use wsw_api::local_data::LocalData;
+use wsw_api::local_data::{LocalData, NameDigest};
 use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
@@ -63,6 +63,8 @@ pub(crate) struct KeptPaths {
     summaries: watch::Sender<Vec<LocalData>>,
     /// Those of the volumes without a home, by the tasks that have them.
     volumes: Mutex<BTreeMap<TaskId, Vec<LocalData>>>,
+    /// Those of the volumes without a home that have files of earlier tasks.
+    left_volumes: Mutex<BTreeMap<NameDigest, Vec<LocalData>>>,
     /// Held so that no summary replaces a later one.
     summarizing: Mutex<()>,
 }
@@ -119,6 +121,7 @@ impl KeptPaths {
             warnings: Mutex::default(),
             summaries: watch::Sender::default(),
             volumes: Mutex::default(),
+            left_volumes: Mutex::default(),
             summarizing: Mutex::default(),
         };
         // The first description of the node replaces what the swarm knows.

@@ -6,6 +6,9 @@ use tokio::sync::watch;
 use wsw_api::TaskId;
 use wsw_api::local_data::{Content, LocalData, NameDigest};
 
+/// Volumes without a home and without a task that a node reports.
+const MAX_LEFT_VOLUMES: usize = 1_000;
+
 /// Returns nothing for a path whose service can run anywhere.
 fn summary(record: &Kept) -> Option<LocalData> {
     let listing = &record.listing;
@@ -44,12 +47,31 @@ impl KeptPaths {
         }
     }
 
+    /// Replaces the rows of volumes that have files of earlier tasks.
+    pub(crate) fn set_left_volumes(&self, changes: Vec<(NameDigest, Vec<LocalData>)>) {
+        let mut is_news = false;
+        let mut left = self.left_volumes.lock();
+        for (name, rows) in changes {
+            let old = left.remove(&name).unwrap_or_default();
+            is_news |= old != rows;
+            if !rows.is_empty() && left.len() < MAX_LEFT_VOLUMES {
+                left.insert(name, rows);
+            }
+        }
+
+        drop(left);
+        if is_news {
+            self.summarize();
+        }
+    }
+
     /// Compares the records with the disk, and publishes the result if it is news.
     pub(super) fn summarize(&self) {
         let _turn = self.summarizing.lock();
         let Ok(records) = self.records() else { return };
         let mut all = Vec::from_iter(records.iter().filter_map(summary));
         all.extend(self.volumes.lock().values().flatten().cloned());
+        all.extend(self.left_volumes.lock().values().flatten().cloned());
         all.sort();
         all.dedup();
 
