@@ -21,4 +21,7 @@ pub struct SlotOfVolume {
     pub origin: TaskId,
     /// The service is removed, so the home deletes the volume if it is empty.
     pub is_orphan: bool,
+    /// A task that was placed before the volume was reported. It lacks the volume, and has to be replaced.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outdated_task: Option<TaskId>,
 }

@@ -42,6 +42,11 @@ pub async fn run(session: Session, matches: Matches) -> Result<(), Error> {
     let service: Service = client.get(&path, &[]).await?;
     let mut running = tasks(&session, service.id()).await?;
     running.retain(|task| task.status().state() == "running");
+    // The copy has the first slot, so the node of another one would lack the data that slots name.
+    let mounts = service.spec().task().container().mounts();
+    if mounts.iter().any(|it| it.source().contains(".Task.Slot")) {
+        running.retain(|task| task.slot() <= 1);
+    }
     let first = running.iter().min_by_key(|task| task.slot());
     let mut spec = copy(service.spec(), first.map(|task| task.node()));
     let task = spec.task.get_or_insert_default();

@@ -14,7 +14,7 @@ use wsw_api::feature::Feature;
 use wsw_api::id::{NodeId, ServiceId, TaskId, VolumeId};
 use wsw_api::object::Service;
 use wsw_api::spec::ServiceSpec;
-use wsw_api::task::{DesiredState, Task};
+use wsw_api::task::{DesiredState, Task, TaskState};
 use wsw_api::volume::{
     AnonymousVolume, ClaimState, MAX_CLAIMS, SlotOfVolume, VolumeClaim, settings,
 };
@@ -64,6 +64,14 @@ pub(crate) fn origin(view: &Store, task: &Task) -> Option<TaskId> {
     let inherited = of_task(view, task).find_map(|claim| claim.anonymous.as_ref());
     let is_first = || (view.service(&task.service)).is_some_and(|it| are_kept(view, &it.spec));
     (inherited.map(|it| it.origin)).or_else(|| is_first().then_some(task.id))
+}
+
+/// True for a task that has not started, and was placed before its slot's volumes were reported.
+pub(crate) fn lacks_volumes(view: &Store, task: &Task) -> bool {
+    let names_it = |claim: &Arc<VolumeClaim>| {
+        (claim.anonymous.as_ref()).is_some_and(|it| it.outdated_task == Some(task.id))
+    };
+    task.status.state < TaskState::Starting && of_task(view, task).any(names_it)
 }
 
 fn has_origin(claim: &VolumeClaim, origin: TaskId) -> bool {
@@ -137,11 +145,15 @@ pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<
         }
         _ => return None,
     };
+    let waiting = successors
+        .iter()
+        .find(|it| it.is_runnable() && !is_inherited);
     let own = SlotOfVolume {
         service: task.service,
         slot: task.slot,
         origin: row.origin,
         is_orphan: false,
+        outdated_task: waiting.map(|it| it.id),
     };
     if is_superseded {
         let orphan = SlotOfVolume {
@@ -153,17 +165,10 @@ pub(crate) fn claim(view: &Store, node: NodeId, row: AnonymousVolume) -> Option<
     }
     let new = with_slot(&claim, Some(own));
 
-    let waiting = successors
-        .iter()
-        .filter(|it| it.is_runnable() && !is_inherited);
-    let tasks = Vec::from_iter(waiting.map(|it| it.id));
-    let desired = DesiredState::Shutdown;
-    let stop = (!tasks.is_empty()).then_some(Change::SetDesired { desired, tasks });
-
     // Volumes of an earlier origin have older data. They keep their claims, and leave the slot.
     let earlier = of_task(view, task).filter(|it| !has_origin(it, own.origin));
     let earlier = earlier.map(|it| with_slot(it, None));
-    Some(earlier.chain([new]).chain(stop).collect())
+    Some(earlier.chain([new]).collect())
 }
 
 /// Returns what has to change in the claims of a service, which may be removed.

@@ -340,9 +340,10 @@ impl<'a> Homes<'a> {
         }
 
         // The files of any replica will do.
-        let (writer, holders) = self.holders(&self.written(1), true);
-        let own = holders.into_iter().filter(|_| writer != Writer::Other);
-        Ok(own.max_by_key(|(node, _)| takes_tasks(self.view, node)))
+        let (_, holders) = self.holders(&self.written(1), true);
+        Ok(holders
+            .into_iter()
+            .max_by_key(|(node, _)| takes_tasks(self.view, node)))
     }
 }
 

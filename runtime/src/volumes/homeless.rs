@@ -84,10 +84,16 @@ impl Volumes {
             if self.is_homeless(&name) && disk::has_files(&self.data(&name)) {
                 writers = self.writers(&name);
             }
-            let rows = writers.into_iter().map(|service| row(&name, service));
-            (NameDigest::of(&name), rows.collect())
+            let rows = Vec::from_iter(writers.into_iter().map(|service| row(&name, service)));
+            (name, rows)
         };
         self.kept
             .set_left_volumes(names.into_iter().map(with_rows).collect());
+    }
+
+    /// Stops reporting the volumes that have got a home, or have left this node. Blocking.
+    pub(super) fn review_left_files(&self) {
+        let reported = self.kept.left_volumes().into_iter();
+        self.note_left_files(reported.filter(|name| !self.is_homeless(name)));
     }
 }

@@ -103,6 +103,7 @@ impl Volumes {
 
     pub(super) fn reports(&self, extent: Extent) -> Vec<VolumeReport> {
         self.forget_ended_claims();
+        self.review_left_files();
         let mut claims = self.lock().claims.all();
         claims
             .iter()

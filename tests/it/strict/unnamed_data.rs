@@ -286,7 +286,7 @@ fn service_that_is_stopped_during_the_upgrade_finds_its_data(kind: Kind) {
     cluster.join(&cluster.workers[0]);
     workload.load(cluster.nodes());
 
-    // A volume of two replicas has no claim. Both nodes see the same path.
+    // A volume with the scope `node` gets no claim. Both nodes see the same path.
     let (disk, mount) = bind_mount();
     let starts = || fs::read_to_string(disk.path().join("starts")).unwrap_or_default();
     let on_worker = "--constraint=node.role==worker";
@@ -294,10 +294,10 @@ fn service_that_is_stopped_during_the_upgrade_finds_its_data(kind: Kind) {
         &cluster.manager,
         "db",
         "source=data",
-        &[on_worker, "--replicas=2"],
+        &[on_worker, "-lwsw.volume.scope=node"],
     );
     workload.create(&cluster.manager, "site", &mount, &[on_worker]);
-    cluster.workers[0].wait_starts("data", 2);
+    cluster.workers[0].wait_starts("data", 1);
     until_value("the start", starts, |it| it == "x");
     for service in ["db", "site"] {
         let stop = "service update -d --replicas=0 --constraint-rm=node.role==worker";
@@ -305,6 +305,9 @@ fn service_that_is_stopped_during_the_upgrade_finds_its_data(kind: Kind) {
     }
     let local = || cluster.workers[0].local();
     until_value("the tasks to exit", local, BTreeSet::is_empty);
+    let unscope = "service update -d --label-rm=wsw.volume.scope db";
+    cluster.manager.line(unscope).ok();
+    cluster.manager.wait_claims("{{.Name}}", "");
 
     cluster.workers[0].terminate();
     cluster.manager.terminate();
@@ -315,7 +318,7 @@ fn service_that_is_stopped_during_the_upgrade_finds_its_data(kind: Kind) {
     cluster.manager.wait_reason("db", "has not said yet");
 
     cluster.workers[0].restart_upgraded();
-    cluster.workers[0].wait_starts("data", 3);
+    cluster.workers[0].wait_starts("data", 2);
     cluster
         .manager
         .wait_reason("site", "choose one with the constraint");
@@ -330,9 +333,13 @@ fn replicas_and_commands_find_their_volume_after_a_time_without_tasks(kind: Kind
     cluster.set_availability(&cluster.manager, "pause");
     workload.create(&cluster.manager, "db", "source=data", &["--replicas=2"]);
     cluster.workers[0].wait_starts("data", 2);
-    cluster.manager.line("service scale -d db=0").ok();
+    cluster.manager.line("service rm db").ok();
     let containers = || cluster.workers[0].line("ps -aq").ok();
     until_value("no task", containers, String::is_empty);
+    let services = || cluster.manager.line("service ls -q").ok();
+    until_value("no service", services, String::is_empty);
+    workload.create(&cluster.manager, "db", "source=data", &["--replicas=0"]);
+    cluster.manager.wait_claims("{{.Name}}", "");
 
     let worker = cluster.workers[0].id();
     cluster.workers[0].kill();

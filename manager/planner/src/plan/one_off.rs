@@ -48,7 +48,8 @@ pub(super) fn home(view: &Store, copy: &Service) -> Result<Option<(NodeId, Data)
         .iter()
         .all(|(_, data)| mounted.contains(data.name()));
     let homes = Homes::of(view, original).filter(|_| has_all);
-    homes.map_or(Ok(None), |mut homes| homes.of_command())
+    let home = homes.map_or(Ok(None), |mut homes| homes.of_command());
+    home.map_err(|why| format!("service {}: {why}", original.name()))
 }
 
 /// Returns that time for a service that is removed after it. The log of a call is read much later.

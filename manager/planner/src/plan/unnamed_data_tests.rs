@@ -9,7 +9,9 @@ use wsw_api::id::{ServiceId, TaskId};
 use wsw_api::labels::{ONE_OFF, SCOPE, WRITERS};
 use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::object::NodeState;
-use wsw_api::spec::{Availability, Mount, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder};
+use wsw_api::spec::{
+    Availability, Mount, RestartCondition, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
+};
 use wsw_api::task::{Task, TaskState};
 use wsw_api::time::SECOND;
 use wsw_api::volume::AnonymousVolume;
@@ -452,21 +454,31 @@ fn each_slot_returns_to_the_node_of_its_own_path() {
 
 #[test]
 fn a_late_report_replaces_the_successor_that_has_not_started() {
-    let mut world = World::latest(2);
-    let id = world.create(spec("db", 1));
-    world.settle();
-    let first = runnable(&world, id).remove(0);
-    world.now = world.now.after(1);
-    replace_tasks(&mut world, id);
-    let early = runnable(&world, id).remove(0);
+    for mode in [ServiceMode::Replicated { replicas: 1 }, ServiceMode::Global] {
+        let (mut world, mut spec) = (
+            World::latest(1),
+            ServiceSpec {
+                mode,
+                ..spec("db", 1)
+            },
+        );
+        spec.task.restart.condition = RestartCondition::None;
+        let id = world.create(spec);
+        world.settle();
+        let first = runnable(&world, id).remove(0);
+        world.now = world.now.after(1);
+        replace_tasks(&mut world, id);
+        let early = runnable(&world, id).remove(0);
 
-    assert!(announce(&mut world, &first, first.id, 'a'));
-    report(&mut world, &name('a'), PRESENT);
-    world.settle();
-    let next = runnable(&world, id).remove(0);
-    assert_ne!(next.id, early.id);
-    assert_eq!(wanted(&world, id), "1 n1 running running");
-    assert_eq!(anonymous::origin(&world.store, &next), Some(first.id));
+        world.now = world.now.after(1);
+        assert!(announce(&mut world, &first, first.id, 'a'));
+        report(&mut world, &name('a'), PRESENT);
+        world.settle();
+        let next = runnable(&world, id).remove(0);
+        assert_ne!(next.id, early.id);
+        assert_eq!(next.status.state, TaskState::Running);
+        assert_eq!(anonymous::origin(&world.store, &next), Some(first.id));
+    }
 }
 
 #[test]

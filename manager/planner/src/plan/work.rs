@@ -285,10 +285,11 @@ impl<'a> Work<'a> {
         })
     }
 
-    /// True if the task has to stop because a volume or a joined task leaves its node.
+    /// True if the task has to stop because a volume or a joined task leaves its node, or because it lacks a volume.
     pub(super) fn is_displaced(&self, task: &Task) -> bool {
         (self.mounted.is_some() && volumes::is_displaced(self.view, task))
             || (self.is_joined && together::is_apart(self, task))
+            || crate::anonymous::lacks_volumes(self.view, task)
     }
 
     /// True if a claimed volume keeps the task and its successors on their node.

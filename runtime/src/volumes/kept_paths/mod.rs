@@ -34,7 +34,7 @@ use tree::{Tree, identity};
 use writes::Writes;
 use wsw_api::access::stack_of;
 use wsw_api::labels::Labels;
-use wsw_api::local_data::{LocalData, NameDigest};
+use wsw_api::local_data::LocalData;
 use wsw_api::problem::Warning;
 use wsw_api::runtime::{Error, Result};
 use wsw_api::spec::ContainerSpec;
@@ -64,7 +64,7 @@ pub(crate) struct KeptPaths {
     /// Those of the volumes without a home, by the tasks that have them.
     volumes: Mutex<BTreeMap<TaskId, Vec<LocalData>>>,
     /// Those of the volumes without a home that have files of earlier tasks.
-    left_volumes: Mutex<BTreeMap<NameDigest, Vec<LocalData>>>,
+    left_volumes: Mutex<BTreeMap<String, Vec<LocalData>>>,
     /// Held so that no summary replaces a later one.
     summarizing: Mutex<()>,
 }

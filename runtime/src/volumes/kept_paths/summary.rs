@@ -47,8 +47,13 @@ impl KeptPaths {
         }
     }
 
+    /// Returns the reported volumes that have files of earlier tasks.
+    pub(crate) fn left_volumes(&self) -> Vec<String> {
+        self.left_volumes.lock().keys().cloned().collect()
+    }
+
     /// Replaces the rows of volumes that have files of earlier tasks.
-    pub(crate) fn set_left_volumes(&self, changes: Vec<(NameDigest, Vec<LocalData>)>) {
+    pub(crate) fn set_left_volumes(&self, changes: Vec<(String, Vec<LocalData>)>) {
         let mut is_news = false;
         let mut left = self.left_volumes.lock();
         for (name, rows) in changes {
