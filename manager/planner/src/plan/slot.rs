@@ -353,8 +353,8 @@ fn stay<'a>(work: &mut Work<'a>, tasks: &[&Arc<Task>], task: &'a Arc<Task>) {
     }
 }
 
-/// Replaces a task because of its node. Tasks of global services get no successor: their node is
-/// the slot.
+/// Replaces a task because of its node. The node is the slot of a global service, so its task
+/// gets a successor only if it stops for lack of a volume.
 fn leave(
     work: &mut Work<'_>,
     tasks: &[&Arc<Task>],
@@ -372,8 +372,8 @@ fn leave(
     work.desire(task, DesiredState::Shutdown);
     // Neither an update nor a move ends a service, whatever its restart policy.
     let is_asked_for = work.is_stale(task) || work.is_displaced(task);
-    if home.is_some() || !(is_asked_for || restart::should_restart(work, tasks, task, Cause::Node))
-    {
+    let loses_slot = home.is_some() && !crate::anonymous::lacks_volumes(work.view, task);
+    if loses_slot || !(is_asked_for || restart::should_restart(work, tasks, task, Cause::Node)) {
         return None;
     }
     // A task with a judgement has terminated. On a drained node it has to stop first.
