@@ -74,6 +74,24 @@ pub(crate) fn lacks_volumes(view: &Store, task: &Task) -> bool {
     task.status.state < TaskState::Starting && of_task(view, task).any(names_it)
 }
 
+/// Returns the reason why a slot that was scaled away in a restored swarm gets no task yet: the node of its last
+/// task may still report volumes that the backup lacks. Any other task waits for the exit of its predecessor.
+pub(crate) fn awaited(view: &Store, service: &Service, slot: u32) -> Option<String> {
+    if view.awaited_nodes().is_empty() || !are_kept(view, &service.spec) {
+        return None;
+    }
+
+    let tasks = view.tasks_of_slot(&service.id, slot);
+    let removed =
+        tasks.filter(|it| it.desired == DesiredState::Remove && it.status.state.is_live());
+    let mut nodes = removed.filter_map(|task| task.node);
+    let node = nodes.find(|id| view.awaited_nodes().contains(id) && !view.is_down(id))?;
+    Some(format!(
+        "the swarm was restored, and {} has not said yet which volumes the previous task has",
+        view.node(&node)?.description.hostname
+    ))
+}
+
 fn has_origin(claim: &VolumeClaim, origin: TaskId) -> bool {
     (claim.anonymous.as_ref()).is_some_and(|it| it.origin == origin)
 }

@@ -191,19 +191,17 @@ impl<'a> Homes<'a> {
             let all = unrecorded_data::unasked_nodes(self.view);
             all.filter(|node| self.allows(node)).collect()
         });
-        let mut written = self.written(slot);
-        written
-            .retain(|(_, data)| !unasked.is_empty() && unrecorded_data::is_listed(self.view, data));
+        let node = node_name(self.view, &unasked.first()?.id);
+        let mut written = self.written(slot).into_iter();
+        let (_, data) = written.find(|(_, data)| unrecorded_data::is_listed(self.view, data))?;
+        Some(format!(
+            "the swarm was upgraded, and {node} has not said yet whether it has files in {data}; start that node or remove it, or choose a node with a constraint"
+        ))
+    }
 
-        written.iter().find_map(|named @ (_, data)| {
-            // Replicas that write to one name do not wait for a node that is away.
-            let is_own = self.is_alone() || self.own_names(slot).contains(named);
-            let node = (unasked.iter()).find(|node| is_own || self.view.answers(&node.id))?;
-            Some(format!(
-                "the swarm was upgraded, and {} has not said yet whether it has files in {data}; start that node or remove it, or choose a node with a constraint",
-                node_name(self.view, &node.id)
-            ))
-        })
+    fn takes_tasks(&self, node: &NodeId) -> bool {
+        let availability = self.view.node(node).map(|it| it.spec.availability);
+        self.view.answers(node) && availability == Some(Availability::Active)
     }
 
     /// True if the service never has a second replica.
@@ -212,7 +210,7 @@ impl<'a> Homes<'a> {
         self.view.replicas(self.service) <= 1 && rule.is_none_or(|it| it.max <= 1)
     }
 
-    /// Returns the nodes on which the first kind of writer has left some of this data. Those with the newest come last.
+    /// Returns the nodes on which the first kind of writer has left some of this data. The best come last.
     fn holders(
         &self,
         written: &[(NameDigest, Data)],
@@ -234,7 +232,7 @@ impl<'a> Homes<'a> {
             let mut recorded = node.flat_map(|node| &node.description.local_data);
             recorded.any(|row| self.data_of(row, written, writer).is_some())
         };
-        found.sort_by_cached_key(is_on_record);
+        found.sort_by_cached_key(|holder| (is_on_record(holder), self.takes_tasks(&holder.0)));
         if is_for_one && found.last().is_some_and(is_on_record) {
             found.retain(is_on_record);
         }
@@ -312,38 +310,34 @@ impl<'a> Homes<'a> {
         let (writer, mut unused) = self.unused.take().unwrap_or_else(|| self.find_unused(slot));
         // Copies of a service are removed after each run, and the next one may do without their files.
         let is_heir = writer == Writer::Removed && !self.service.spec.mode.is_job();
-        let must_wait = is_alone && (writer == Writer::Itself || is_heir);
-        if must_wait {
+        let is_own = writer == Writer::Itself || is_heir;
+        if is_own && is_alone {
             return self.only(unused);
         }
-        let home = unused.pop().map(|(node, _)| Home::Preferred(node));
+        let home = unused.pop().map(|(node, data)| match is_own {
+            true => Home::Required(node, data),
+            false => Home::Preferred(node),
+        });
         self.unused = (!is_alone).then_some((writer, unused));
         Ok(home)
     }
 
     /// Returns the node on which a command of `service run` finds the files of a replica, and these files.
     pub(crate) fn of_command(&mut self) -> Result<Option<(NodeId, Data)>, String> {
-        let takes_tasks = |view: &Store, node: &NodeId| {
-            let availability = view.node(node).map(|it| it.spec.availability);
-            view.answers(node) && availability == Some(Availability::Active)
-        };
         let has_own_data = self.is_alone() || !self.own_names(1).is_empty();
         match self.of_slot(1)?.filter(|_| has_own_data) {
             Some(Home::Required(node, data) | Home::Undecided(node, data, _)) => {
                 return Ok(Some((node, data)));
             }
             // The next task finds what the command writes first.
-            Some(Home::Preferred(node)) if takes_tasks(self.view, &node) => {
+            Some(Home::Preferred(node)) if self.takes_tasks(&node) => {
                 return Ok(self.written(1).pop().map(|(_, data)| (node, data)));
             }
             _ => {}
         }
 
         // The files of any replica will do.
-        let (_, holders) = self.holders(&self.written(1), true);
-        Ok(holders
-            .into_iter()
-            .max_by_key(|(node, _)| takes_tasks(self.view, node)))
+        Ok(self.holders(&self.written(1), true).1.pop())
     }
 }
 

@@ -277,6 +277,7 @@ impl<'t> Batch<'t> {
                 return Some(self.fit(node, table, addresses));
             }
             let bound = bound_node(view, (mounted, joined), slot, claims).and_then(|bound| {
+                crate::anonymous::awaited(view, service, slot).map_or(Ok(()), Err)?;
                 let of_original = super::one_off::home(view, service)?;
                 Ok(bound.or(of_original.map(|(node, data)| (node, data.to_string()))))
             });

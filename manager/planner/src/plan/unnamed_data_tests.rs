@@ -495,3 +495,38 @@ fn a_command_runs_where_its_service_has_the_data_even_if_it_claims_nothing() {
     let command = world.create(copy);
     assert_eq!(runnable(&world, command)[0].node, Some(node_id(2)));
 }
+
+#[test]
+fn replicas_that_return_wait_for_the_nodes_with_their_files() {
+    let (mut world, mut spec) = (World::latest(3), with_path("db"));
+    spec.mode = ServiceMode::Replicated { replicas: 0 };
+    let id = world.create(spec);
+    describe(&mut world, 2, id, Content::Written);
+    describe(&mut world, 3, id, Content::Written);
+    world.node_status(3, NodeState::Unknown);
+
+    world.update(id, |spec| {
+        spec.mode = ServiceMode::Replicated { replicas: 2 };
+    });
+    world.settle();
+    let tasks = wanted(&world, id);
+    assert!(tasks.contains("1 n2 running"), "{tasks}");
+    assert!(tasks.contains("path /srv/rows is on n3"), "{tasks}");
+}
+
+#[test]
+fn a_restored_slot_that_is_scaled_away_and_back_waits_for_the_report_of_its_node() {
+    let mut world = World::latest(2);
+    let id = world.create(spec("db", 1));
+    world.settle();
+    world.apply(crate::restore::first_changes(&world.store, node_id(2)));
+    world.node_status(2, NodeState::Ready);
+
+    for replicas in [0, 1] {
+        world.update(id, |spec| spec.mode = ServiceMode::Replicated { replicas });
+    }
+    assert!(wanted(&world, id).contains("n1 has not said yet which volumes"));
+    world.node_status(1, NodeState::Down);
+    world.settle();
+    assert_eq!(wanted(&world, id), "1 n2 running running");
+}
