@@ -194,6 +194,14 @@ fn both_renamed(text: &str) -> String {
     text.replace("docker", "wsw").replace("Docker", "wsw")
 }
 
+/// Replaces Docker's default of the heartbeat period by that of wsw.
+fn with_own_defaults(command: &str, page: &str) -> String {
+    match command {
+        "swarm init" | "swarm update" => page.replace(" 5s)", " 1s)"),
+        _ => page.to_owned(),
+    }
+}
+
 fn without_additions(command: &str, page: &str) -> String {
     let mut is_added = false;
     let is_kept = |line: &&str| {
@@ -215,8 +223,8 @@ fn help_equals_docker() {
         let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
         let (docker, wsw) = (run(&mut node.client(&newest, &words)), node.wsw(&words));
         // Both are renamed, because some pages of `wsw` mention docker.
-        let is_same =
-            both_renamed(&docker.out) == both_renamed(&without_additions(command, &wsw.out));
+        let expected = both_renamed(&with_own_defaults(command, &docker.out));
+        let is_same = expected == both_renamed(&without_additions(command, &wsw.out));
         if !is_same || wsw.code != 0 {
             comparison.differ(command, &docker, &wsw);
         }
