@@ -167,20 +167,26 @@ impl Session {
         self.period.is_some() && self.in_flight.is_none() && board.has_pending()
     }
 
-    /// Returns the next frame. Statuses wait for a report of the anonymous volumes that `unclaimed` finds for them.
+    /// Returns the next frame. One on which the leader starts tasks waits for a report of the anonymous volumes
+    /// that `unclaimed` finds for some statuses.
     pub fn next_with_volumes(
         &mut self,
         board: &Board,
         description: &Arc<NodeDescription>,
         unclaimed: impl FnOnce(&[(TaskId, TaskStatus)]) -> Vec<AnonymousVolume>,
     ) -> Option<WorkerFrame> {
-        if let Some(statuses) = self.postponed.take() {
-            return Some(statuses);
+        if let Some(frame) = self.postponed.take() {
+            return Some(frame);
         }
         let frame = self.next(board, description)?;
         let volumes = match &frame {
             WorkerFrame::Statuses { rows, .. } if self.knows(Feature::UnnamedData) => {
                 unclaimed(rows)
+            }
+            // It ends the wait of a restored swarm for this node.
+            WorkerFrame::Strays(_) if self.knows(Feature::UnnamedData) => {
+                let rows = board.tasks().into_iter().map(|row| (row.id, row.status));
+                unclaimed(&Vec::from_iter(rows))
             }
             _ => Vec::new(),
         };

@@ -216,7 +216,15 @@ impl<'a> Homes<'a> {
         written: &[(NameDigest, Data)],
         is_for_one: bool,
     ) -> (Writer, Vec<(NodeId, Data)>) {
-        let candidates = self.candidates(written);
+        self.holders_among(&self.candidates(written), written, is_for_one)
+    }
+
+    fn holders_among(
+        &self,
+        candidates: &BTreeMap<NodeId, &Node>,
+        written: &[(NameDigest, Data)],
+        is_for_one: bool,
+    ) -> (Writer, Vec<(NodeId, Data)>) {
         let find = |by| {
             let nodes = candidates.values();
             let found = nodes.filter_map(|node| Some((node.id, self.found_on(node, written, by)?)));
@@ -239,12 +247,27 @@ impl<'a> Homes<'a> {
         (writer, found)
     }
 
+    /// Returns the holders of a slot's data on which no other slot has run last.
     fn find_unused(&self, slot: u32) -> (Writer, Vec<(NodeId, Data)>) {
-        let (writer, mut found) = self.holders(&self.written(slot), self.is_alone());
-        if !found.is_empty() && !self.is_alone() {
-            let users = volumes::last_users(self.view, self.service);
-            let used = BTreeSet::from_iter(users.iter().filter_map(|task| task.node));
-            found.retain(|(node, _)| !used.contains(node));
+        let written = self.written(slot);
+        let mut candidates = self.candidates(&written);
+        if candidates.is_empty() || self.is_alone() {
+            return self.holders_among(&candidates, &written, true);
+        }
+        let users = volumes::last_users(self.view, self.service);
+        for node in users.iter().filter_map(|task| task.node) {
+            candidates.remove(&node);
+        }
+
+        // A service that was created again has taken over only some nodes of its predecessor so far.
+        let (writer, mut found) = self.holders_among(&candidates, &written, false);
+        if writer == Writer::Itself {
+            for (node, _) in &found {
+                candidates.remove(node);
+            }
+            if let (Writer::Removed, inherited) = self.holders_among(&candidates, &written, false) {
+                found.splice(..0, inherited);
+            }
         }
         (writer, found)
     }

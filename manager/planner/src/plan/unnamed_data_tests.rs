@@ -530,3 +530,20 @@ fn a_restored_slot_that_is_scaled_away_and_back_waits_for_the_report_of_its_node
     world.settle();
     assert_eq!(wanted(&world, id), "1 n2 running running");
 }
+
+#[test]
+fn each_replica_of_a_service_that_is_created_again_waits_for_its_files() {
+    let (mut world, mut spec) = (World::latest(3), with_path("db"));
+    let removed = ServiceId::default();
+    describe(&mut world, 2, removed, Content::Written);
+    describe(&mut world, 3, removed, Content::Written);
+    set_availability(&mut world, 3, Availability::Drain);
+
+    spec.mode = ServiceMode::Replicated { replicas: 2 };
+    let id = world.create(spec);
+    world.settle();
+    describe(&mut world, 2, id, Content::Written);
+    world.settle();
+    let tasks = wanted(&world, id);
+    assert!(tasks.contains("path /srv/rows is on n3"), "{tasks}");
+}
