@@ -49,6 +49,13 @@ pub(crate) fn rows<'a>(
     (recorded.iter().map(Cow::Borrowed)).chain(earlier.into_iter().map(Cow::Owned))
 }
 
+/// True if services have left files in a volume of this name on a node other than the given one.
+pub(crate) fn has_other_holder(view: &Store, volume: &str, node: &NodeId) -> bool {
+    let name = NameDigest::of(volume);
+    let mut others = view.nodes().filter(|other| other.id != *node);
+    others.any(|other| rows(view, other).any(|row| row.name == name))
+}
+
 /// The homes of the slots of one service.
 pub(crate) struct Homes<'a> {
     view: &'a Store,

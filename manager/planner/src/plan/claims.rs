@@ -9,7 +9,7 @@ use super::emit::Piece;
 use super::loops::Input;
 use super::work::{Op, Work};
 use crate::volumes::{self, Mounted};
-use crate::{Mint, Store, strays};
+use crate::{Mint, Store, local_data, strays};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wsw_api::entry::Change;
@@ -38,6 +38,8 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
         let Some(mounted) = service.and_then(|service| Mounted::of_service(view, service)) else {
             continue;
         };
+        let is_scaled_away =
+            service.is_some_and(|it| !it.spec.mode.is_job() && view.replicas(it) == 0);
         for slot in slots.cloned().unwrap_or_else(|| mounted.slots()) {
             for claim in mounted.claims(slot) {
                 if claim.state == ClaimState::Reserved
@@ -54,6 +56,10 @@ pub(super) fn pieces(input: Input<'_>, mint: &mut Mint<'_>) -> Vec<Piece> {
                 let mut copies = uses.of(&name).copies.iter();
                 let Some(node) = copies.next() else { continue };
                 let state = match copies.next() {
+                    // A replica that was waiting for its node returns to that copy with the next scaling.
+                    None if is_scaled_away && local_data::has_other_holder(view, &name, node) => {
+                        ClaimState::PerNode
+                    }
                     None => ClaimState::Unconfirmed,
                     Some(_) => ClaimState::PerNode,
                 };

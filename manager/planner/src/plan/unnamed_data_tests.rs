@@ -10,7 +10,8 @@ use wsw_api::labels::{ONE_OFF, SCOPE, WRITERS};
 use wsw_api::local_data::{Content, LocalData, NameDigest};
 use wsw_api::object::NodeState;
 use wsw_api::spec::{
-    Availability, Mount, RestartCondition, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder,
+    Availability, Mount, MountKind, RestartCondition, ServiceMode, ServiceSpec, UpdateConfig,
+    UpdateOrder,
 };
 use wsw_api::task::{Task, TaskState};
 use wsw_api::time::SECOND;
@@ -546,4 +547,32 @@ fn each_replica_of_a_service_that_is_created_again_waits_for_its_files() {
     world.settle();
     let tasks = wanted(&world, id);
     assert!(tasks.contains("path /srv/rows is on n3"), "{tasks}");
+}
+
+#[test]
+fn scaling_to_zero_claims_no_volume_of_which_a_waiting_replica_has_its_own() {
+    let (mut world, mut spec) = (World::latest(2), with_path("db"));
+    let mount = &mut spec.task.container.mounts[0];
+    (mount.kind, mount.source) = (MountKind::Volume, "data".into());
+    spec.mode = ServiceMode::Replicated { replicas: 2 };
+    for node in [1, 2] {
+        world.set_node(node, |node| {
+            Arc::make_mut(&mut node.description).local_data = vec![LocalData {
+                name: NameDigest::of("data"),
+                service: ServiceId::default(),
+                stack: None,
+                content: Content::Written,
+            }];
+        });
+    }
+    set_availability(&mut world, 2, Availability::Drain);
+    let id = world.create(spec);
+    world.settle();
+
+    for replicas in [0, 2] {
+        world.update(id, |spec| spec.mode = ServiceMode::Replicated { replicas });
+        world.settle();
+    }
+    let tasks = wanted(&world, id);
+    assert!(tasks.contains("volume data is on n2"), "{tasks}");
 }
