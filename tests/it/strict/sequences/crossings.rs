@@ -199,9 +199,11 @@ fn replace_task_on_anonymous_volume(it: &mut Operator) {
         &["--constraint", &pin],
     );
     it.node(0).wait_running("bystander", 1);
+    let container = it.node(node).line("ps -q --filter name=bystander").ok();
+    let format = "{{range.Mounts}}{{.Name}}{{end}}";
     let mounts = it
         .node(node)
-        .line("inspect -f {{range.Mounts}}{{.Name}}{{end}} bystander.1");
+        .wsw(&["inspect", "-f", format, container.trim()]);
     let volume = mounts.ok().trim().to_owned();
     it.node(node).wait_starts(&volume, 1);
 
